@@ -62,6 +62,9 @@ class ApiConfig(Config):
     in_container: bool = Field(False, description='Users reach only published ports, which `kctl why` then says.')
     node_port_min: int = Field(30000, ge=1, le=65535, description='First port for NodePort Services.')
     node_port_max: int = Field(32767, ge=1, le=65535, description='Last port for NodePort Services.')
+    node_port_address: str = Field(
+        '', description='IPv4 address of a node on this machine. No Service gets a node port that a program has there.'
+    )
     service_account_issuer: str = Field(
         'https://kubernetes.default.svc.cluster.local', description='Issuer of service account tokens.'
     )

@@ -33,6 +33,7 @@ from kcore.meta.addresses import cluster_ips, service_families
 from kcore.meta.gvk import SERVICECIDRS, Resource
 from kcore.meta.objects import Obj, condition_is, deleting, key_of, labels_of, name_of, namespace_of, spec_of
 from kcore.meta.times import format_time
+from kcore.ports import is_taken
 
 RANGES_PREFIX = '/registry/ranges/'
 SERVICE_IP_PREFIX = f'{RANGES_PREFIX}serviceips/'
@@ -49,7 +50,9 @@ PICKS_MAX = 64
 class ServiceAddresses:
     """Allocates and releases the cluster IPs and node ports of Services, as hooks of the registry."""
 
-    def __init__(self, cache: Cache, env: Env, cidr: str, ports: range) -> None:
+    def __init__(self, cache: Cache, env: Env, cidr: str, ports: range, node_address: str = '') -> None:
+        """node_address: where a node of this machine serves its node ports; empty if the machine has no node."""
+        self._node_address = node_address
         self._cache = cache
         self._env = env
         self.networks = ip_ranges(cidr)
@@ -165,7 +168,8 @@ class ServiceAddresses:
         await self._cache.fresh()  # the ranges, the free addresses and users' IPAddresses are read from it
         for candidate in candidates:
             key = prefix + candidate
-            if self._cache.peek(key) is None and await self._create(key, new, claimed, dry_run=dry_run):
+            is_free = self._cache.peek(key) is None and not self._is_taken(key, new)
+            if is_free and await self._create(key, new, claimed, dry_run=dry_run):
                 return key
         raise InternalError('failed to allocate: range is full')
 
@@ -175,7 +179,8 @@ class ServiceAddresses:
         is_restored = key.startswith(SERVICE_IP_PREFIX) and self._cache.peek(shown_key(key)) is not None
         unchecked = dry_run and key.startswith(PORTS)  # as in upstream's dry run
         in_range = unchecked or self.gives(key, ready=True)
-        if in_range and await self._create(key, new, claimed, dry_run=dry_run):
+        is_foreign = not unchecked and in_range and self._is_taken(key, new)
+        if in_range and not is_foreign and await self._create(key, new, claimed, dry_run=dry_run):
             if is_restored:
                 warnings.append(Leniency(LenientCase.RESTORED_ADDRESS))
             return
@@ -191,7 +196,16 @@ class ServiceAddresses:
         ports = enumerate(new['spec'].get('ports') or ())
         field = next((f'ports[{i}].nodePort' for i, p in ports if p.get('nodePort') == number), 'healthCheckNodePort')
         outside = f'not in the valid range. The range of valid ports is {self._ports[0]}-{self._ports[-1]}'
-        raise _refusal(new, f'spec.{field}', number, f'provided port is {"already allocated" if in_range else outside}')
+        holder = " to another program of the node's machine" if is_foreign else ''
+        why = f'already allocated{holder}' if in_range else outside
+        raise _refusal(new, f'spec.{field}', number, f'provided port is {why}')
+
+    def _is_taken(self, key: str, service: Obj) -> bool:
+        """Whether the claim is for a node port at which another program would answer."""
+        if not (self._node_address and key.startswith(PORTS)):
+            return False
+        protocols = {port.get('protocol') or 'TCP' for port in spec_of(service).get('ports') or ()}
+        return any(is_taken(self._node_address, int(key.removeprefix(PORTS)), protocol) for protocol in protocols)
 
     async def _create(self, key: str, new: Obj, claimed: list[str], *, dry_run: bool) -> bool:
         shown = self._cache.peek(shown_key(key)) if key.startswith(SERVICE_IP_PREFIX) else None

@@ -129,7 +129,7 @@ class ApiServer(Services):
         )
         self.own: OwnWrites = OwnWrites(self.registry, env.clock)
         ports = range(config.node_port_min, config.node_port_max + 1)
-        self.addresses = ServiceAddresses(self.cache, env, config.service_cidr, ports)
+        self.addresses = ServiceAddresses(self.cache, env, config.service_cidr, ports, config.node_port_address)
         self.defaults = bootstrap.Defaults(self.own, self.addresses)
         self.registry.hooks['services'] = self.addresses
         self.registry.ttl_s = {'events': config.event_ttl_s, 'events.events.k8s.io': config.event_ttl_s}

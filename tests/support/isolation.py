@@ -1,6 +1,6 @@
 """A pytest plugin that keeps parallel workers from sharing ports and files.
 
-Each worker has a home directory of its own. As root it also has a network namespace with nothing but loopback.
+Each worker has a home directory of its own. As root it also has a network namespace with no link but loopback.
 An ordinary user's workers stay in the machine's network, because a user namespace would change what the tests of
 containers observe. `tests/support/ports.py` shares the ports out among them.
 """
@@ -18,6 +18,9 @@ from knode.network.netns import links
 from knode.network.netns.netlink import Netlink
 from knode.node.linux import kernel
 
+OUTER_ADDRESS = '198.51.100.1'
+"""The address from which pods reach the programs of a worker's namespace."""
+
 
 def pytest_configure(config: pytest.Config) -> None:
     if not hasattr(config, 'workerinput') or sys.platform != 'linux':
@@ -27,7 +30,7 @@ def pytest_configure(config: pytest.Config) -> None:
     except PermissionError:
         return
     with contextlib.closing(Netlink.open(socket.NETLINK_ROUTE)) as routing:
-        routing.ask(links.set_link_up(links.LOOPBACK))
+        routing.ask(links.set_link_up(links.LOOPBACK), links.add_address(links.LOOPBACK, OUTER_ADDRESS))
 
 
 @pytest.fixture(scope='session', autouse=True)

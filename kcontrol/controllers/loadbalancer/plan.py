@@ -11,13 +11,14 @@ Service that cannot have it gets another one, and a warning.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
 
 from kcontrol.controllers.loadbalancer import annotations as annotated
 from kcontrol.controllers.loadbalancer.pool import Pool
 from kcore.contracts.balancer import INGRESS_ANNOTATION, PORT_SHIFT, entries_of
+from kcore.contracts.ingress import is_managed
 from kcore.contracts.nat64 import in_family, is_translated, to_ipv4_if_nat64
 from kcore.ip import IPV6, join_address
 from kcore.meta.addresses import service_families
@@ -27,6 +28,16 @@ Port = tuple[int, str]
 PORT_MAX = 65_535
 LISTED_MAX = 20
 """The most addresses or annotations that a warning lists."""
+PRIVILEGED_PORTS = 1024
+TAKEN = (
+    'another program of the machine has the port {}/{}, and would answer in its place. `kctl url` gives a way in. '
+    'Or change the port, or stop that program and create the Service again'
+)
+WITHOUT_ROOT = (
+    '. Without root the machine reaches {}. To use the ports themselves, run '
+    '`sysctl -w net.ipv4.ip_unprivileged_port_start=0` and restart the cluster'
+)
+GIVEN_WAY = '. Another program of the machine has a port, so the machine reaches {}'
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +51,8 @@ class Settings:
     """The lowest port that the node agents may bind."""
     reserved: frozenset[str] = frozenset()
     """The IP:PORT pairs on which the cluster's own components listen."""
+    is_taken: Callable[[Obj, str, Port], bool] = lambda service, address, port: False
+    """Whether a program of the machine would answer in a Service's place."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,6 +157,9 @@ class _Book:
         why = "it is the ingress's"
         shared = (a for a in pool if a != self._reserved)
         is_ingress = annotations_of(service).get(INGRESS_ANNOTATION) == 'true'
+        for _, served in self._ports(service):  # every address of the range has the same programs
+            if pool is self._settings.loopback and self._settings.is_taken(service, self._reserved, served):
+                return Assignment((), TAKEN.format(*served))
         for address in pool if is_ingress else chain(self._unused, shared):
             why = self._refusal(service, [address])
             if not why:
@@ -160,6 +176,9 @@ class _Book:
                 owner = self._owners.get(address, {}).get(port)
                 if owner and owner != key_of(service):
                     return f'Service {owner} uses {join_address(address, port[0])}/{port[1]}'
+            for _, served in self._ports(service):
+                if self._settings.is_taken(service, address, served):
+                    return TAKEN.format(*served)
         return ''
 
     def _ports(self, service: Obj) -> Iterator[tuple[Port, Port]]:
@@ -167,8 +186,16 @@ class _Book:
         ports = dict.fromkeys((p['port'], p.get('protocol') or 'TCP') for p in service['spec'].get('ports') or ())
         for port in ports:
             shifted = port[0] + PORT_SHIFT, port[1]
-            moves = port[0] < self._settings.lowest_port and shifted not in ports and shifted[0] <= PORT_MAX
-            yield port, shifted if moves else port
+            moves = port[0] < self._settings.lowest_port or self._gives_way(service, port)
+            yield port, shifted if moves and shifted not in ports and shifted[0] <= PORT_MAX else port
+
+    def _gives_way(self, service: Obj, port: Port) -> bool:
+        """Whether the ingress leaves a web port to a program of the machine. It must serve its other clients."""
+        return (
+            port[0] < PRIVILEGED_PORTS
+            and is_managed(service)
+            and self._settings.is_taken(service, self._reserved, port)
+        )
 
     def _take(self, service: Obj, addresses: Sequence[str]) -> Assignment:
         ports = [*self._ports(service)]
@@ -181,8 +208,6 @@ class _Book:
         moved = dict.fromkeys(f'port {a[0]} at {addresses[0]}:{b[0]}' for a, b in ports if a != b)
         if moved:
             more = {'ports': [{'port': number, 'protocol': protocol} for _, (number, protocol) in ports]}
-            message += (
-                f'. Without root the machine reaches {", ".join(moved)}. To use the ports themselves, run '
-                '`sysctl -w net.ipv4.ip_unprivileged_port_start=0` and restart the cluster'
-            )
+            why = WITHOUT_ROOT if self._settings.lowest_port else GIVEN_WAY
+            message += why.format(', '.join(moved))
         return Assignment([{'ip': address, 'ipMode': 'VIP', **more} for address in addresses], message, succeeded=True)

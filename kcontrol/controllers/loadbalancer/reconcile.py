@@ -8,17 +8,20 @@ from __future__ import annotations
 
 import contextlib
 import copy
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from dataclasses import replace
 
 from kclient.errors import Conflict, NotFound
 from kcontrol.controller import Ctx, Result, Watching, controller
-from kcontrol.controllers.loadbalancer.plan import Assignment, Settings, assign
+from kcontrol.controllers.loadbalancer.plan import Assignment, Port, Settings, assign
 from kcontrol.controllers.loadbalancer.pool import Pool
+from kcore import ports
 from kcore.contracts.balancer import CONDITION, LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION, entries_of
 from kcore.contracts.gaps import Gap
 from kcore.contracts.ingress import is_managed
 from kcore.contracts.private import machine_address
 from kcore.contracts.simulation import is_simulated
+from kcore.ip import IPV4_LOOPBACK_PREFIX
 from kcore.meta.gvk import CONFIGMAPS, NODES, SERVICES
 from kcore.meta.objects import (
     Obj,
@@ -31,12 +34,15 @@ from kcore.meta.objects import (
     set_condition,
     spec_of,
     status_of,
+    uid_of,
 )
 
 KEY = 'all'
 SETTINGS = 'kube-system/load-balancer'
 EXCLUDE_LABEL = 'node.kubernetes.io/exclude-from-external-load-balancers'
 CACHE_S = 1.0
+LOOK_AGAIN_S = 5.0
+"""How often the controller looks for programs that have taken a port."""
 BUILT_IN = 'The built-in load balancer gave it an address. Use a cloud provider, or install one such as MetalLB.'
 _UNICAST = Pool('1.0.0.0-223.255.255.255')
 
@@ -99,14 +105,38 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     services = c.indexed(SERVICES, _concerned, KEY)
     ours = [s for s in services if _is_ours(s)]
     try:
-        assigned = assign(ours, _settings(c))
+        assigned = assign(ours, replace(_settings(c), is_taken=_trial(c, ours)))
     except ValueError as e:  # a typing error takes no address away
         assigned = {key_of(s): Assignment(entries_of(s), f'ConfigMap {SETTINGS} is invalid: {e}') for s in ours}
     for service in services:
         with contextlib.suppress(Conflict, NotFound):  # that change queues the key again
             if await _write(c, service, assigned.get(key_of(service))):
                 written.append(key_of(service))
-    return None
+    return Result(LOOK_AGAIN_S) if ours and _has_real_proxies(c) else None
+
+
+def _has_real_proxies(c: Ctx) -> bool:
+    """Whether node agents listen at the addresses of load balancers."""
+    return any(RESERVED_ANNOTATION in annotations_of(node) for node in c.list(NODES))
+
+
+def _trial(c: Ctx, services: Iterable[Obj]) -> Callable[[Obj, str, Port], bool]:
+    """Returns the test of whether another program has a Service's port.
+
+    The port stays that program's while the Service exists, so that the program can be restarted.
+    """
+    known = c.state.get('taken', {})
+    taken = c.state['taken'] = {uid: known.get(uid, set()) for uid in map(uid_of, services)}
+    is_real = _has_real_proxies(c)
+
+    def is_taken(service: Obj, address: str, port: Port) -> bool:
+        found = taken[uid_of(service)]
+        place = address if not address.startswith(IPV4_LOOPBACK_PREFIX) else '', port
+        if is_real and place not in found and ports.is_taken(address, *port):
+            found.add(place)
+        return place in found
+
+    return is_taken
 
 
 def _settings(c: Ctx) -> Settings:

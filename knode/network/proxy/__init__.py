@@ -3,7 +3,7 @@
 A program on the machine's network never sees a relayed client as 127.0.0.1, unless the client has that address:
 
 - At a pod's address it sees the client pod's address, and 127.255.255.2 for a client of another host.
-- At 0.0.0.0 it sees the same with `kctl cluster up`, and the node's address on a machine of several.
+- At 0.0.0.0 it sees an address of the machine outside 127.0.0.0/8, unless it is a pod of `kctl cluster up`.
 - In place of the private pod 10.244.a.b it sees 127.255.a.b, in either family. The ingress translates that back.
 
 A load balancer's loopback address uses all endpoints even with `externalTrafficPolicy: Local`, as kube-proxy does for

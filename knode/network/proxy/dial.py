@@ -54,9 +54,11 @@ class Dial:
             remote.connect(self._client, backend.address, self._wait_s, self._answered)
         elif self._work.is_dropped(self._client, 'TCP', backend.address):
             self._work.loop.call_later(self._wait_s, self._answered, None)
+        elif real := self._work.real(socket.SOCK_STREAM, self._client, backend.via or backend.address):
+            self._server = real
+            self._work.toward(socket.SOCK_STREAM, self._client, real, self._connect)
         else:
-            self._server = self._work.real(socket.SOCK_STREAM, backend.via or backend.address)
-            self._work.toward(socket.SOCK_STREAM, self._client, self._server, self._connect)
+            self._answered(None)
 
     def _connect(self, sock: socket.socket | None) -> None:
         if sock is None:  # no descriptors: others would fare no better

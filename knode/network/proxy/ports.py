@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
-from collections.abc import Callable, Iterator
+import socket
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
@@ -14,10 +16,12 @@ from knode.network.proxy.model import NOTHING, Frontend, Plan, Target
 from knode.network.proxy.onnode import NodePort
 from knode.network.proxy.route import Route
 from knode.network.proxy.shares import Shares
+from knode.network.proxy.sockets import reserve
 from knode.network.proxy.tcp import TcpPort
 from knode.network.proxy.traced import TracedPort
 from knode.network.proxy.udp import UdpPort
 from knode.network.proxy.work import Work
+from knode.node.linux.loopback import BALANCERS, NODES, owner_of
 
 KINDS: dict[str, type[TcpPort] | type[UdpPort]] = {'TCP': TcpPort, 'UDP': UdpPort}
 
@@ -51,7 +55,8 @@ class Ports:
     A Service to which the cluster has allocated the frontend comes first. Namespaces share the sockets fairly.
     """
 
-    def __init__(self, work: Work, refused: Refused) -> None:
+    def __init__(self, work: Work, refused: Refused, published: Collection[Frontend] = ()) -> None:
+        """published: the ports of the machine that `--publish` names."""
         self._work = work
         self._refused = refused
         self._plans: dict[str, Plan] = {}
@@ -65,6 +70,10 @@ class Ports:
         """Called with each frontend whose route has changed, and the new route or None."""
         self.closed: dict[Frontend, ListenFailure] = {}
         """Frontends at which listening failed, with the reason."""
+        self._published = published
+        self._reserved: dict[Frontend, socket.socket] = {}
+        for frontend in published:
+            self._reserve(frontend)
 
     def __len__(self) -> int:
         return len(self._open)
@@ -133,12 +142,39 @@ class Ports:
         self._ended = True
         for frontend in [*self._open]:
             self._unlisten(frontend)
+        while self._reserved:
+            self._reserved.popitem()[1].close()
+
+    def _reserve(self, frontend: Frontend) -> None:
+        """Keep other programs from a port that users are shown, also while it has no backend."""
+        if self._ended or not self._is_shown(frontend):
+            if frontend in self._reserved:
+                self._reserved.pop(frontend).close()
+        elif frontend not in self._reserved and len(self._reserved) < self._work.ports_max:
+            with contextlib.suppress(OSError):  # the failure to listen is reported, once there is a backend
+                self._reserved[frontend] = reserve((frontend.ip, frontend.port))
+
+    def _is_shown(self, frontend: Frontend) -> bool:
+        """Whether it is a TCP port of the machine that is published, a node port, or a load balancer's.
+
+        With loopback addresses, a pod may need a load balancer's port on all addresses.
+        """
+        if frontend.protocol != 'TCP' or frontend.on_node:
+            return False
+        if frontend in self._published:
+            return True
+        owner = owner_of(frontend.ip)
+        is_nodes = NODES <= owner < BALANCERS or frontend.ip == self._work.address
+        return (frontend, True) in self._claims and (
+            is_nodes or (owner == BALANCERS and self._work.has_private_addresses)
+        )
 
     def settle(self, frontend: Frontend) -> None:
         """Open, update or close a frontend's socket to match its claims. This also retries one that is in `closed`."""
         claim = self._owner(frontend)
         route = self.route(frontend)
         self.on_change(frontend, route)
+        self._reserve(frontend)
         other = self._first(frontend, allocated=False)
         if other and other is not claim and other.target:
             self._refused(other.target.service, frontend, ALLOCATED)

@@ -185,7 +185,7 @@ class Proxier:
         work = Work(self._env, self._prefix, networks, self._listeners, self._traced)
         work.has_service = partial(self._services.store.by_index, PRIVATE_INDEX)
         work.reset_client = partial(self._reset_client, work)
-        ports = Ports(work, self._refused)
+        ports = Ports(work, self._refused, {Frontend(p.protocol, p.ip, p.port) for p in self._facts().published})
         if self._traced is not None:
             ports.on_change = partial(publish_route, self._traced, work)
         traffic = TrafficMetrics(work, lambda: len(ports))

@@ -17,9 +17,11 @@ import struct
 import sys
 from collections.abc import Callable
 
-from kcore.ip import IPV4_LOOPBACK_PREFIX, Family, family_of
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, Family, family_of
+from kcore.ports import bind_error, spare_address
+from knode.network.netns.listening import has_listener
 from knode.network.proxy.model import Address
-from knode.node.linux.loopback import UNKNOWN_CLIENT
+from knode.node.linux.loopback import OF_CLUSTER, UNKNOWN_CLIENT, outer_address, owner_of
 
 Then = Callable[[socket.socket | None], None]
 BACKLOG = 1024
@@ -93,6 +95,41 @@ def socket_for_backend(kind: socket.SocketKind, client: str, backend: str) -> so
     if not backend.startswith(IPV4_LOOPBACK_PREFIX):
         return from_source(kind, '', family_of(backend))
     return from_source(kind, client if client.startswith(IPV4_LOOPBACK_PREFIX) else UNKNOWN_CLIENT)
+
+
+def for_pods(kind: socket.SocketKind, server: Address, outer: str = '') -> Address:
+    """What to dial for a pod that asks for an address on the machine's network which is no pod's. Raises OSError.
+
+    A program that listens on all addresses may trust every client of 127.0.0.0/8. So it is dialled at an outer address,
+    by default the machine's first. It is not reached in the place of a pod or a Service.
+    """
+    ip, port = server
+    if not ip.startswith(IPV4_LOOPBACK_PREFIX) or not reaches_wildcard(kind, server):
+        return server
+    outer = '' if owner_of(ip) in OF_CLUSTER else outer or outer_address()
+    if not outer:
+        raise ConnectionRefusedError(errno.ECONNREFUSED, 'another program of the machine has the port')
+    return outer, port
+
+
+def reaches_wildcard(kind: socket.SocketKind, server: Address) -> bool:
+    """Whether a program that listens on all addresses may answer at a loopback address. Raises OSError."""
+    if not bind_error(kind, spare_address(), server[1]):
+        return False
+    try:
+        return not has_listener(*server, kind)
+    except OSError:  # a kernel without sock_diag
+        return True
+
+
+def reserve(address: Address) -> socket.socket:
+    """Keep other programs from a TCP port without listening there, so that clients are refused. Raises OSError."""
+    with contextlib.ExitStack() as on_error:
+        sock = on_error.enter_context(socket.socket(IPV4.domain))
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)  # SO_REUSEADDR would let any program in
+        sock.bind(address)
+        on_error.pop_all()
+    return sock
 
 
 def from_source(kind: socket.SocketKind, source: str, family: Family | None = None) -> socket.socket:

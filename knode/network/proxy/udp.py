@@ -167,8 +167,11 @@ class Flow:
             self._refused()
             return
         if remote is None:
-            self._server = self._work.real(socket.SOCK_DGRAM, server)
-            self._work.toward(socket.SOCK_DGRAM, self.client[0], self._server, self._connect)
+            if real := self._work.real(socket.SOCK_DGRAM, self.client[0], server):
+                self._server = real
+                self._work.toward(socket.SOCK_DGRAM, self.client[0], real, self._connect)
+            else:
+                self._refused()
             return
         channel = remote.channel(client_of(self.client[0]), server, self._answered, self._refused, backend.through)
         if channel:

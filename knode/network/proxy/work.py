@@ -13,14 +13,14 @@ from kcore.contracts.private import on_machine
 from kcore.env import Env
 from kcore.env.openfiles import raise_open_files
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
-from knode.network.netns.listening import has_listener
-from knode.network.netns.networks import PodNetworks
+from knode.network.netns.networks import NO_CLIENT, PodNetworks
 from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.model import Address, Backend, Target
 from knode.network.proxy.remote import Nowhere, Remote
 from knode.network.proxy.shares import Shares
-from knode.network.proxy.sockets import Then, abort, from_source, socket_for_backend
+from knode.network.proxy.sockets import Then, abort, for_pods, from_source, reaches_wildcard, socket_for_backend
 from knode.network.traced import TracedNetwork, real_endpoint
+from knode.node.linux.loopback import POD_OCTET, owner_of
 
 CONNECTIONS_MAX = 4_000
 """Connections through one agent, of two descriptors each. Clients share them fairly."""
@@ -30,13 +30,6 @@ PORTS_MAX = 8_000
 """Frontends that one agent listens at, a descriptor each. Namespaces share them fairly."""
 CHUNK_BYTES = 256 * 1024
 """Most bytes that one direction of a connection reads at once, and holds back."""
-
-
-def _is_bound(server: Address, kind: socket.SocketKind) -> bool:
-    try:
-        return has_listener(*server, kind)
-    except OSError:  # a kernel without sock_diag
-        return False
 
 
 class RelayedFlow(Protocol):
@@ -96,6 +89,10 @@ class Work:
         self.refused = 0
         """Total number of clients that were refused."""
 
+    @property
+    def has_private_addresses(self) -> bool:
+        return self.node is not None or (self.traced is not None and self.traced.node is not None)
+
     def has_capacity(self, client: str, *, udp: bool = False) -> bool:
         """Whether this client may open a connection or flow.
 
@@ -111,8 +108,7 @@ class Work:
     def toward(self, kind: socket.SocketKind, client: str, server: Address, then: Then) -> None:
         """Call `then` with a socket to be connected to the server, at once or soon; with None if there is none.
 
-        A program that listens on 0.0.0.0 answers at every address of 127.0.0.0/8, and may trust clients from there.
-        So it sees the node's address instead.
+        A pod that listens on 0.0.0.0 of a machine of several sees the node's address, and no loopback address.
         """
         ip = server[0]
         if self._networks is not None and self._networks.has(ip):
@@ -123,8 +119,8 @@ class Work:
         try:
             if self.traced is not None:
                 client = self.traced.map.real(client)
-            is_loopback = ip.startswith(IPV4_LOOPBACK_PREFIX)
-            wildcard = self.address and is_loopback and not _is_bound(server, kind) and not self._is_traced(ip)
+            may_be_shared = self.address and ip.startswith(IPV4_LOOPBACK_PREFIX) and not self._is_traced(ip)
+            wildcard = may_be_shared and reaches_wildcard(kind, server)
             sock = from_source(kind, self.address) if wildcard else socket_for_backend(kind, client, ip)
         except OSError:  # no descriptors
             sock = None
@@ -137,16 +133,23 @@ class Work:
     def _is_traced(self, address: str) -> bool:
         return self.traced is not None and self.traced.has(address)
 
-    def real(self, kind: socket.SocketKind, server: Address) -> Address:
-        """The address to dial for a backend. It differs for a translated address, and on a traced node."""
-        if is_translated(server[0]):
-            return to_ipv4_if_nat64(server[0]), server[1]
-        if self.traced is None or not IPV4.is_address(server[0]):
-            return server
+    def real(self, kind: socket.SocketKind, client: str, server: Address) -> Address | None:
+        """The address to dial for a client's backend; None if the client must be refused."""
+        server = to_ipv4_if_nat64(server[0]), server[1]
         try:
-            return real_endpoint(self.traced.map, kind, server)
-        except OSError:  # no descriptors, which the dial reports
-            return self.traced.map.real(server[0]), server[1]
+            if self.traced is not None and IPV4.is_address(server[0]):
+                server = real_endpoint(self.traced.map, kind, server)
+            if client.startswith(NO_CLIENT) or self._is_pod(server[0]):
+                return server
+            return for_pods(kind, server, self.address)
+        except OSError:  # also for lack of descriptors
+            return None
+
+    def _is_pod(self, address: str) -> bool:
+        """Whether a real address is a pod's. With loopback addresses, a pod may share the machine's network."""
+        if owner_of(address) == POD_OCTET and not self.has_private_addresses:
+            return True
+        return self._is_traced(address) or (self._networks is not None and self._networks.has(address))
 
     def shown(self, client: str) -> str:
         """The address in the cluster of a client that a frontend has accepted. It differs only on a traced node."""

@@ -12,12 +12,15 @@ The processes share facts as marks. A mark is the name of an abstract Unix socke
 
 from __future__ import annotations
 
+import ctypes
 import errno
+import fcntl
 import socket
-from _thread import get_native_id
+import struct
 from collections.abc import Sequence
 
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
+from kcore.ports import bind_error, spare_address
 
 Endpoint = tuple[str, int]
 BLOCKS = 32
@@ -26,6 +29,8 @@ SERVICES = 96
 NODES = 128
 BALANCERS = 192
 """The second octets of the first blocks; see `kubeling.cluster.settings.layout`."""
+OF_CLUSTER = (POD_OCTET, SERVICES, BALANCERS)
+"""The blocks whose addresses never stand for the machine."""
 UNKNOWN_CLIENT = '127.255.255.2'
 """Stands for a client whose own address a server cannot be shown. The kernel would show 127.0.0.1."""
 
@@ -35,6 +40,11 @@ HIGH_SUBSTITUTES = range(64_100, 65_509)
 """The substitutes of unprivileged ports. Their number is prime, so that round ports get different ones."""
 _MARKS = '\0kubeling/traced/'
 _LOOPBACK = 127 << 24
+_SIOCGIFCONF = 0x8912
+_IFCONF = struct.Struct('=i4xQ')
+_IFREQ = struct.Struct('=20x4s16x')
+"""struct ifreq, of which only the IPv4 address is read."""
+_INTERFACES_MAX = 64
 
 
 def _number(address: str) -> int:
@@ -116,8 +126,8 @@ class AddressMap:
         The agents and the ingress share ports by SO_REUSEPORT, also with a published port. A pod does not.
         """
         if not self._is_traced(address):
-            return bind_error(kind, _spare_address(), port, shared=True)
-        return errno.EADDRINUSE if is_marked(published_mark(port)) else bind_error(kind, _spare_address(), port)
+            return bind_error(kind, spare_address(), port, shared=True)
+        return errno.EADDRINUSE if is_marked(published_mark(port)) else bind_error(kind, spare_address(), port)
 
     def real_port(self, kind: int, address: str, port: int) -> int:
         """The port to dial for a port of a real loopback address. Raises OSError.
@@ -176,6 +186,11 @@ def exact_mark(real: Endpoint) -> str:
     return f'exact/{real[0]}/{real[1]}'
 
 
+def block_mark(block: int) -> str:
+    """The mark which says that the private addresses of a cluster are mapped onto its block on this machine."""
+    return f'block/{block}'
+
+
 def published_mark(port: int) -> str:
     """The mark that keeps pods off a port which `--publish` needs on all addresses of the machine."""
     return f'published/{port}'
@@ -186,23 +201,10 @@ def substitute(port: int) -> int:
     return LOW_SUBSTITUTES + port if port < PRIVILEGED_PORTS else HIGH_SUBSTITUTES[port % len(HIGH_SUBSTITUTES)]
 
 
-def bind_error(kind: int, address: str, port: int, *, shared: bool = False) -> int:
-    """The errno that a server would get for binding this real address; 0 if none. Raises OSError."""
-    with socket.socket(IPV4.domain, kind) as sock:
-        if kind == socket.SOCK_STREAM:
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        if shared:
-            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
-        try:
-            sock.bind((address, port))
-        except OSError as e:
-            return e.errno or 0
-    return 0
-
-
-def _spare_address() -> str:
-    """An unused address, which shows whether a port is free on all addresses.
-
-    Each thread has its own, because the trials of one UDP port at one address would refuse each other.
-    """
-    return _text(_LOOPBACK + (1 << 16) + get_native_id() % ((POD_OCTET - 1) << 16))
+def outer_address() -> str:
+    """An IPv4 address of this machine outside 127.0.0.0/8; empty if it has none. Raises OSError."""
+    entries = ctypes.create_string_buffer(_IFREQ.size * _INTERFACES_MAX)
+    with socket.socket(IPV4.domain, socket.SOCK_DGRAM) as sock:
+        size, _ = _IFCONF.unpack(fcntl.ioctl(sock, _SIOCGIFCONF, _IFCONF.pack(len(entries), ctypes.addressof(entries))))
+    addresses = (IPV4.unpack(packed) for (packed,) in _IFREQ.iter_unpack(entries.raw[:size]))
+    return next((address for address in addresses if not address.startswith(IPV4_LOOPBACK_PREFIX)), '')

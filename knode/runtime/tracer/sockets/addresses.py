@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, family_of
+from kcore.ports import bind_error, spare_address
 from kcore.tracing.system import failure
 from knode.node.linux import loopback
 from knode.node.linux.host import monotonic
@@ -36,6 +37,20 @@ def localhost_for(host: str) -> str:
 def _is_closed(host: str) -> bool:
     """Whether an IPv4 address is in 0.0.0.0/8, link-local, multicast or reserved. Pods reach none of these."""
     return host.startswith(('0.', '169.254.')) or IPV4.pack(host)[0] >= 224
+
+
+def _from_outside(kind: int, real: Endpoint) -> Endpoint:
+    """Lead to the machine's outer address where a program would answer on all addresses. Raises OSError.
+
+    Such a program may trust every client of 127.0.0.0/8.
+    """
+    address, port = real
+    if loopback.owner_of(address) in loopback.OF_CLUSTER or not bind_error(kind, spare_address(), port):
+        return real
+    outer = loopback.outer_address()
+    if not outer:
+        raise failure(errno.ECONNREFUSED)
+    return outer, port
 
 
 class PodView:
@@ -99,7 +114,7 @@ class PodView:
         return any(self._is_taken(kind, other, port) for other in others)
 
     def _is_taken(self, kind: int, address: str, port: int) -> bool:
-        return bool(port) and loopback.bind_error(kind, *self._at(kind, address, port)) == errno.EADDRINUSE
+        return bool(port) and bind_error(kind, *self._at(kind, address, port)) == errno.EADDRINUSE
 
     def note_bound(self, kind: int, asked: Endpoint, real: Endpoint) -> None:
         """Record a socket that the kernel has bound."""
@@ -149,7 +164,7 @@ class PodView:
             raise failure(errno.ENETUNREACH)
         real = self.map.real(host)
         if real.startswith(IPV4_LOOPBACK_PREFIX):
-            return self._recently_at(kind, real, port)
+            return _from_outside(kind, self._recently_at(kind, real, port))
         if not _is_closed(real):
             return None
         if kind == socket.SOCK_STREAM:

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
-from kcore.ip import IPV4, IPV6, Family, family_of
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, Family, family_of
 from kcore.tracing.answers import PROCEED, RESTART_CALL, Answer, InjectedCall, PrecededCall
 from kcore.tracing.system import failure
 from knode.node.linux import sockaddr
@@ -74,6 +74,10 @@ def _rewrite(thread: PodThread, pointer: int, size: int, shown: Callable[[Endpoi
             thread.write(pointer, sockaddr.encode(family, endpoint)[:size])
 
 
+def _is_outer(real: Endpoint) -> bool:
+    return not real[0].startswith(IPV4_LOOPBACK_PREFIX)
+
+
 def _as_peer(dialled: Endpoint) -> Endpoint:
     """The peer of a socket that has dialled this. A wildcard address leads to localhost."""
     host, port = dialled
@@ -129,7 +133,10 @@ class Connections:
         server = dialled if sock.may_answer(dialled) else self.router.server_for(sock.kind, dialled)
         if server is None:
             return self.relays.withhold(sock.kind, dialled, partial(self._way_once_allowed, sock.kind, dialled))
-        return self.view.destination(sock.kind, server)
+        real = self.view.destination(sock.kind, server)
+        if real and _is_outer(real) and (sock.port or sock.kind != socket.SOCK_STREAM):  # it has a loopback address
+            return self.relays.to(sock.kind, real)
+        return real
 
     def _way_once_allowed(self, kind: int, dialled: Endpoint) -> tuple[str, Endpoint] | None:
         """The real source and destination for withheld traffic; None while it is denied. Raises OSError."""
@@ -137,7 +144,7 @@ class Connections:
         if server is None:
             return None
         real = self.view.destination(kind, server)
-        return (self.view.real, real) if real else ('', server)
+        return (self.view.real, real) if real and not _is_outer(real) else ('', real or server)
 
     def bind(self, thread: PodThread) -> Answer:
         found = read_address(thread, thread.arguments[1], thread.integer(2))
@@ -200,7 +207,7 @@ class Connections:
             real = self.destination(sock, dialled)
             if real is not None:
                 sock.dialled = _as_peer(dialled)
-                return self._connect_to(thread, sock, dialled[0], sockaddr.encode(family, real))
+                return self._connect_to(thread, sock, dialled[0], family, real)
         return self._connect_in_steps(thread, found)
 
     def _connect_in_steps(self, thread: PodThread, found: tuple[Family, Endpoint] | None) -> Calls[int]:
@@ -216,24 +223,25 @@ class Connections:
             if result in {-errno.EINVAL, -errno.ENETUNREACH}:  # as for a socket that is bound to a loopback address
                 real = self.relays.to(sock.kind, dialled)
         if real is not None:
-            result = yield from self._connect_to(thread, sock, dialled[0], sockaddr.encode(family, real)).as_steps()
+            result = yield from self._connect_to(thread, sock, dialled[0], family, real).as_steps()
             if sock.kind == socket.SOCK_DGRAM:
                 sock.note_sender(real, dialled)
         if result in {0, -errno.EINPROGRESS}:
             sock.dialled = _as_peer(dialled)
         return result
 
-    def _connect_to(self, thread: PodThread, sock: Socket, host: str, real: bytes) -> PrecededCall:
-        """The calls that connect a socket to the real socket address for a host.
+    def _connect_to(self, thread: PodThread, sock: Socket, host: str, family: Family, server: Endpoint) -> PrecededCall:
+        """The calls that connect a socket to the real endpoint for a host.
 
         They first give it the pod's address, because the kernel would choose 127.0.0.1. A bound socket refuses that.
         """
+        real = sockaddr.encode(family, server)
         source = sockaddr.encode(sock.family, (self.view.source_for(host), 0))
         true_at = thread.put(INT.pack(1) + source + real)  # in one write, because each is slow
         source_at = true_at + INT.size
         thread.change(1, source_at + len(source))
         thread.change(2, len(real))
-        if not sock.has_ports:
+        if not sock.has_ports or _is_outer(server):
             return PrecededCall()
         fd = thread.arguments[0]
         options = []

@@ -19,9 +19,10 @@ import threading
 from collections.abc import Callable, Hashable
 
 from kcore.ip import IPV4
+from kcore.ports import bind_error
 from kcore.tracing.system import failure
 from knode.node.linux import host
-from knode.node.linux.loopback import Endpoint, bind_error
+from knode.node.linux.loopback import Endpoint
 from knode.runtime.tracer.sockets.joining import CHUNK_BYTES, join, reset_on_close
 
 Way = tuple[str, Endpoint]
