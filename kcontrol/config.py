@@ -73,6 +73,9 @@ class ControlConfig(Config):
     load_balancer_cidr: Annotated[str, CheckedBy(_cidr)] = Field(
         '127.192.0.0/16', description='Addresses of load balancers, unless ConfigMap kube-system/load-balancer has any.'
     )
+    ingress_localhost_port: int = Field(
+        0, ge=0, lt=65535, description='Port of localhost at which Ingresses answer HTTP; HTTPS has the next. 0: none.'
+    )
     policy_dir: Path | None = Field(None, description="The local nodes' --policy-dir, which the ingress proxy reads.")
     gap_dir: Path | None = Field(None, description="Directory for this manager's list of gaps; see `kctl help strict`.")
     controllers: Annotated[tuple[str, ...], CheckedBy(_our_controllers)] = Field(

@@ -117,6 +117,7 @@ class Proxies:
             *('--cluster-domain', config.cluster_domain),
             *('--private-ranges', ','.join(config.private_ranges)),
             *('--load-balancer-cidr', config.load_balancer_cidr),
+            *('--localhost-port', str(config.ingress_localhost_port)),
             *(('--policy-dir', str(config.policy_dir.absolute())) if config.policy_dir else ()),
             *(('--gap-dir', str(config.gap_dir.absolute() / f'ingress-{number}')) if config.gap_dir else ()),
         )

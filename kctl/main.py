@@ -85,6 +85,7 @@ SECTIONS = {
         'logs': 'kctl.verbs.logs:command',
         'exec': 'kctl.verbs.exec:command',
         'cp': 'kctl.verbs.cp:command',
+        'url': 'kctl.verbs.url:command',
         'port-forward': 'kctl.verbs.port_forward:command',
         'proxy': 'kctl.verbs.proxy:command',
         'top': 'kctl.verbs.top:command',

@@ -34,7 +34,13 @@ async def run(config: IngressConfig, env: Env, ready: Ready) -> None:
             await dialer.prepare()
             gaps = GapRecorder(env, config.gap_dir, collection=outer_collection())
             controller = Controller(
-                client, config.identity, dialer.dial, connections_max, gaps=gaps, domain=config.cluster_domain
+                client,
+                config.identity,
+                dialer.dial,
+                connections_max,
+                gaps=gaps,
+                domain=config.cluster_domain,
+                localhost_port=config.localhost_port,
             )
             controller.server.true_client = dialer.true_client
             try:

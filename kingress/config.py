@@ -22,6 +22,7 @@ class IngressConfig(Config):
     load_balancer_cidr: str = Field(
         '127.192.0.0/16', description='Loopback range of load balancers, which locates traced pods.'
     )
+    localhost_port: int = Field(0, description='Port of localhost for HTTP; HTTPS has the next one. 0: none.')
     policy_dir: Path | None = Field(None, description="The local nodes' --policy-dir, for traced backends.")
     gap_dir: Path | None = Field(None, description="Directory for this proxy's list of gaps; see `kctl help strict`.")
     supervised: bool = Field(False, description='Standard input is a socket: echo it, and shut down when it closes.')

@@ -71,9 +71,11 @@ class Controller:
         *,
         gaps: GapRecorder,
         domain: str = CLUSTER_DOMAIN,
+        localhost_port: int = 0,
     ) -> None:
         self.gaps = gaps
         self._domain = domain
+        self._localhost_port = localhost_port
         client = client.of_component(catchup.component(catchup.INGRESS, identity))
         self._client = client
         self._env = client.env
@@ -155,6 +157,7 @@ class Controller:
             self.server.ask,
             self.gaps.record_case,
             self._domain,
+            self._localhost_port,
         )
 
     async def _new_plan(self) -> RoutingPlan:

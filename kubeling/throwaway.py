@@ -196,7 +196,7 @@ class Throwaway:
                     origin = start.Origin(saved, self.trust, self._folder, durable=False)
                     given = origin.settings(given, progress)
                 requested = given.release
-                layout = preparation.layout_for(self._folder, given, self._env)
+                layout = preparation.layout_for(self._folder, given, self._env, has_pods_here=not self.simulated)
                 release.leave(layout, requested, self._env, new=True)
                 for warning in release.warnings(layout, self._env):
                     print(f'kubeling: {warning}', file=sys.stderr)

@@ -34,6 +34,8 @@ RESOLVED = 'Resolved'
 """The reason of the event that takes a warning back. Its message ends with a colon and that of the warning."""
 MESSAGE_CHARS_MAX = 32_768
 """The longest message of a condition that the definitions of Gateway API accept."""
+LOCALHOST_DOMAIN = '.localhost'
+"""The end of the names that browsers resolve to localhost (RFC 6761)."""
 PROXY_SERVICE_LABELS = {'app.kubernetes.io/managed-by': 'kubeling-ingress'}
 """The labels of the Services that hold the proxy's addresses."""
 

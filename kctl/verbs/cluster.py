@@ -35,8 +35,9 @@ from kctl.verbs.lib.settings import completed, configurable, file_options, key_o
 from kubeling.cluster.container.request import StartRequest
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.declaration import Command
+from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import Overrides
-from kubeling.cluster.settings.systems import require_linux
+from kubeling.cluster.settings.systems import IS_LINUX, require_linux
 
 
 @click.group('cluster', cls=Verbs)
@@ -178,11 +179,13 @@ def _start(
             layout, found_pid = start_cluster(
                 data, request.given, env, progress, restart=restart, with_parent=with_parent, template=template
             )
+    url = ''
     if example:
         from kubeling.cluster.lifecycle.example import run_example  # noqa: PLC0415
 
         try:
             asyncio.run(run_example(example, layout, env, progress))
+            url = _url_of(example, layout) if not engine and IS_LINUX and layout.settings.nodes else ''
         except ClusterError as e:
             progress.say(f'! {e} The cluster runs all the same.')
             example = None
@@ -204,7 +207,18 @@ def _start(
     else:
         where = f'in {engine.program}' if engine else f'process {found_pid}'
         progress.say(f'The cluster in {layout.data} already runs ({where}). Try:')
-    progress.say(hints.what_to_try(layout, hello=example == 'hello'))
+    progress.say(hints.what_to_try(layout, hello=example == 'hello', url=url))
+
+
+def _url_of(example: str, layout: Layout) -> str:
+    """The URL of an example's Service. Raises ClusterError."""
+    from kclient.blocking.errors import CommandError, Refused, Unreachable  # noqa: PLC0415 — as above
+    from kctl.verbs import url  # noqa: PLC0415
+
+    try:
+        return url.of_example(layout.kubeconfig, example)
+    except (CommandError, Refused, Unreachable) as e:
+        raise ClusterError(f'example {example} has no URL: {e}.') from e
 
 
 @command.command()

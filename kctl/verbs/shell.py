@@ -5,7 +5,9 @@ from __future__ import annotations
 import os
 import signal
 import sys
+from collections.abc import Mapping
 from pathlib import Path
+from typing import NoReturn
 
 import click
 
@@ -23,7 +25,7 @@ from kubeling.cluster.errors import ClusterError
 @click.argument('program', nargs=-1, metavar='[COMMAND]...')
 @one_line_errors
 def command(data_dir: Path, node: str | None, program: tuple[str, ...]) -> None:
-    """Run COMMAND, or your shell, inside the network of a cluster with --pod-network private.
+    """Run COMMAND, or your shell, inside the cluster's private network.
 
     It runs as you and with your files, reaches pods and Services, and resolves their names. Its exit code is passed
     on. Example: kctl shell -- curl http://web
@@ -35,11 +37,17 @@ def command(data_dir: Path, node: str | None, program: tuple[str, ...]) -> None:
 
     env = Env.real()
     layout = loaded(data_dir, env)
-    shell.enter(layout, node, env)
-    variables = shell.environment(layout, os.environ, env)
-    if not program and sys.stdin.isatty():
-        print(f'This shell is inside the network of {layout.context}; `exit` leaves it.', file=sys.stderr, flush=True)
-    argv = program or (os.environ.get('SHELL') or '/bin/sh',)
+
+    def execute(variables: Mapping[str, str]) -> NoReturn:
+        if not program and sys.stdin.isatty():
+            greeting = f'This shell is inside the network of {layout.context}; `exit` leaves it.'
+            print(greeting, file=sys.stderr, flush=True)
+        _execute(program or (os.environ.get('SHELL') or '/bin/sh',), variables)
+
+    raise SystemExit(shell.run(layout, node, execute, env))
+
+
+def _execute(argv: tuple[str, ...], variables: Mapping[str, str]) -> NoReturn:
     for ignored_by_python in (signal.SIGPIPE, signal.SIGXFSZ):
         signal.signal(ignored_by_python, signal.SIG_DFL)
     try:

@@ -11,6 +11,7 @@ from kcore.contracts.gaps import Gap
 from kcore.contracts.ingress import CONTROLLER, DEFAULT_MARK, INGRESSCLASSES, INGRESSES, class_of
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_of, spec_of, uid_of
+from kingress.plan import localhost
 from kingress.plan.addresses import Frontend
 from kingress.plan.annotations import Annotations
 from kingress.plan.hosts import HostSettings
@@ -48,11 +49,14 @@ async def _serve(plan: RoutingPlan, ours: list[Obj]) -> None:
     secure = PortSite(listeners, {b'': certificates.fallback()} | contexts, deep=False)
     secure.streams = table.settings.streams
     secure.verifiers = table.settings.verifiers
+    plain = PortSite(listeners, deep=False)
     problems = (
         frontend.refusal,
-        frontend.serve(Port(80), PortSite(listeners, deep=False)),
+        frontend.serve(Port(80), plain),
         frontend.serve(Port(443), secure),
     )
+    if frontend.entries:  # else the sites lack their source ranges
+        localhost.serve(plan, plain, secure)
     entries = [] if all(problems[1:]) else _status_entries(frontend.entries)
     for ingress in ours:
         for problem in filter(None, problems):

@@ -98,6 +98,7 @@ class RoutingPlan:
     ask: SubrequestSender
     record_case: RecordCase
     domain: str = CLUSTER_DOMAIN
+    localhost_port: int = 0
 
     sites: dict[str, dict[Address, PortSite]] = field(default_factory=lambda: {'TCP': {}, 'UDP': {}})
     writes: dict[str, PlannedWrite] = field(default_factory=dict)

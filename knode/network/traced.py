@@ -13,7 +13,7 @@ import structlog
 
 from kcore.contracts.private import PrivateRanges, PublishedPort
 from kcore.env.net import connect_or_close
-from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, ip_address, ip_range, join_address, split_address
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, ip_address, ip_range, join_address
 from kcore.tasks import BadSetting
 from knode.network.netns.dnat import BACKENDS_MAX
 from knode.network.netns.networks import BACKLOG, PodNetworks
@@ -36,13 +36,9 @@ def _address_map(config: NodeConfig) -> AddressMap:
     """The map of a node's cluster. Raises BadSetting if its private ranges cannot be mapped."""
     if config.pod_network != 'private':
         return AddressMap()
-    address = split_address(config.listen)[0]
-    problem = 'with traced containers, --pod-network private'
-    if loopback.owner_of(address) != loopback.NODES:
-        raise BadSetting(f'{problem} works only on the nodes of `kctl cluster up`; use --pod-network loopback')
     if ip_range(config.service_cidr).prefixlen < 16:
-        raise BadSetting(f'{problem} needs a range of Services of at most a /16, not {config.service_cidr}')
-    return AddressMap(loopback.block_of(address), (config.cluster_cidr, config.service_cidr))
+        raise BadSetting(f'traced pods need a range of Services of at most a /16, not {config.service_cidr}')
+    return AddressMap(config.loopback_block, (config.cluster_cidr, config.service_cidr))
 
 
 def real_endpoint(addresses: AddressMap, kind: int, server: Endpoint) -> Endpoint:
@@ -51,6 +47,19 @@ def real_endpoint(addresses: AddressMap, kind: int, server: Endpoint) -> Endpoin
     if not address.startswith(IPV4_LOOPBACK_PREFIX):
         return server
     return address, addresses.real_port(kind, address, server[1])
+
+
+def tracer_settings(address: str, node: str, addresses: AddressMap, routes: Path, policies: Path) -> dict[str, Any]:
+    """The network of a tracer. node: the private address of its node, or empty."""
+    return {
+        'address': address,
+        'gateway': node if node not in {'', address} else GATEWAY,
+        'is_node': address == node,
+        'block': addresses.block,
+        'ranges': addresses.ranges,
+        'routes': str(routes),
+        'policies': str(policies),
+    }
 
 
 def _listed(backends: Sequence[Endpoint]) -> str:
@@ -124,9 +133,11 @@ class TracedNetwork:
         """The uids of this node's pods that have their own network."""
         self.marks = AddressMarks()
         self._published = [p.port for p in map(PublishedPort.parse, config.publish) if ip_address(p.ip).is_unspecified]
-        self._reserve_published()
+        self._set_shared_marks()
 
-    def _reserve_published(self) -> None:
+    def _set_shared_marks(self) -> None:
+        if self.map.ranges:
+            self.marks.add(loopback.block_mark(self.map.block))
         for port in self._published:
             self.marks.add(loopback.published_mark(port))
 
@@ -147,23 +158,14 @@ class TracedNetwork:
     def add(self, uid: str, address: str) -> None:
         """Record a pod with its own network. The agent holds the marks of the node's address, which pods share."""
         self.pods.add(uid)
-        self._reserve_published()  # the agent that held these marks may have ended
+        self._set_shared_marks()  # the agent that held these marks may have ended
         if address == self._pool.node:
             for real in (self.map.real(address), *loopback.localhosts(self.map.real(address)).values()):
                 self.marks.add(real)
 
     def settings(self, address: str) -> dict[str, Any]:
         """What the tracer of the pod with this address needs."""
-        is_node = address == self._pool.node
-        return {
-            'address': address,
-            'gateway': self._pool.node if self._pool.node and not is_node else GATEWAY,
-            'is_node': is_node,
-            'block': self.map.block,
-            'ranges': self.map.ranges,
-            'routes': str(self.routes.folder),
-            'policies': str(self.policy_folder),
-        }
+        return tracer_settings(address, self._pool.node, self.map, self.routes.folder, self.policy_folder)
 
     def covers(self, address: str) -> bool:
         """Whether the address is in the private range of pods or Services."""

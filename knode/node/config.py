@@ -97,6 +97,9 @@ class NodeConfig(Config):
     )
     cluster_cidr: str = Field(CLUSTER_CIDR, description='Address ranges of all pods, with --pod-network private.')
     service_cidr: str = Field(SERVICE_CIDR, description='Address ranges of Services, with --pod-network private.')
+    loopback_block: int = Field(
+        0, ge=0, lt=32, description='Traced pods with private addresses have their sockets in 127.(64 + this).0.0/16.'
+    )
     publish: tuple[str, ...] = Field(
         (), description='Ports of the machine that lead to a port of this node or a load balancer: [IP:]8080:80[/udp].'
     )

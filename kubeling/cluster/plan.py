@@ -79,8 +79,9 @@ def _programs_flag(layout: Layout) -> dict[str, str]:
     return {'machine-programs': 'refuse'} if layout.settings.machine_programs != 'allow' else {}
 
 
-def node_flags(settings: ClusterSettings) -> dict[str, str]:
+def node_flags(layout: Layout) -> dict[str, str]:
     """The flags of a node agent that follow from the settings alone."""
+    settings = layout.settings
     mirrors: dict[str, list[str]] = {}
     for mirror in settings.registry_mirrors:
         registry, _, url = mirror.rpartition('=')
@@ -97,6 +98,7 @@ def node_flags(settings: ClusterSettings) -> dict[str, str]:
     flags |= _domain_flag(settings)
     if settings.is_private:
         flags |= {'pod-network': PRIVATE, 'cluster-cidr': settings.pod_range, 'service-cidr': settings.service_range}
+        flags['loopback-block'] = str(layout.block)
     return flags | _devices_flag(settings)
 
 
@@ -163,6 +165,8 @@ def _listeners(layout: Layout) -> Iterator[tuple[str, int]]:
     """Where the components besides the node agents listen."""
     if layout.in_terminals:
         yield layout.common_api
+    if layout.is_server:
+        yield from ((LOCALHOST, port) for port in layout.ingress_ports)
     for component in all_components(layout):
         if component.role != 'node' and layout.listens(component.role):
             yield layout.address(component.role, component.number)
@@ -417,6 +421,7 @@ class ClusterPlan:
             'service-cidr': lay.service_cidr,
             'addons': '',
             'release-file': str(lay.release_file),
+            **({'node-port-address': lay.address('node', 1)[0]} if IS_LINUX and lay.settings.nodes else {}),
             **_advertise_flag(lay, n),
             **_private_flag(lay),
             **_programs_flag(lay),
@@ -433,7 +438,8 @@ class ClusterPlan:
             'http': host_and_port(lay.address('manager', n)),
             'cluster-cidr': lay.cluster_cidr,
             'load-balancer-cidr': lay.cidr('load balancers'),
-            'policy-dir': str(lay.data / 'run' / 'policies'),
+            'ingress-localhost-port': str(lay.ingress_ports[0]),
+            'policy-dir': str(lay.policies),
             'gap-dir': str(lay.data / name_of('manager', n)),
             'cluster-dns': lay.cluster_dns,
             'cluster-signing-cert-file': self._ca,
@@ -459,7 +465,7 @@ class ClusterPlan:
             'authorization-mode': 'Webhook',
             **({'components-dir': str(lay.runs(n))} if lay.settings.has_component_pods else {}),
             **_linux_flags(lay, n),
-            **node_flags(lay.settings),
+            **node_flags(lay),
             **_kind_flags(lay, n),
             **_programs_flag(lay),
             'reserved-addresses': ','.join(dict.fromkeys(map(host_and_port, _listeners(lay)))),
@@ -467,7 +473,7 @@ class ClusterPlan:
             **({'registry-port': str(lay.address('registry', 1)[1])} if lay.settings.registry else {}),
             **({'registry-names': str(lay.data.parent / NAMES_FOLDER)} if lay.settings.node_names else {}),
             'volume-dir': str(lay.volumes),
-            'policy-dir': str(lay.data / 'run' / 'policies'),
+            'policy-dir': str(lay.policies),
         }
 
     def _node_pair(self, n: int) -> tuple[Path, Path]:

@@ -27,6 +27,8 @@ ROOT = Path(__file__).resolve().parents[2]
 KCTL = (sys.executable, '-m', 'kctl')
 OFFLINE: Mapping[str, str] = {'KUBELING_IMAGE_SOURCES': 'catalogue'}
 """The environment for each `kctl` that starts a cluster of ours, so that it asks no registry."""
+ON_LOOPBACK: Mapping[str, str] = {'KUBELING_POD_NETWORK': 'loopback'}
+"""The environment of a cluster whose pods are dialled from the machine. An option overrides it."""
 
 
 @contextlib.contextmanager
@@ -58,8 +60,8 @@ def up_words(data: Path, *flags: str) -> tuple[str, ...]:
 
 
 def up(data: Path, *flags: str, checkout: Path = ROOT, quiet: bool = False, **settings: str) -> float:
-    """Start a cluster, and wait until it serves. See `kctl`."""
-    return kctl(*up_words(data, *flags), checkout=checkout, quiet=quiet, **settings)
+    """Start a cluster, by default with loopback addresses, and wait until it serves. See `kctl`."""
+    return kctl(*up_words(data, *flags), checkout=checkout, quiet=quiet, **{**ON_LOOPBACK, **settings})
 
 
 def down(data: Path, checkout: Path = ROOT) -> float:

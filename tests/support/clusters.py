@@ -35,7 +35,9 @@ def command_line(process: psutil.Process) -> str:
 
 
 PRIVATE = ('--pod-network', 'private')
-MODE = PRIVATE if os.environ.get('KUBELING_TEST_PRIVATE') else ()
+LOOPBACK = ('--pod-network', 'loopback')
+IS_PRIVATE = not os.environ.get('KUBELING_TEST_LOOPBACK')
+MODE = PRIVATE if IS_PRIVATE else LOOPBACK
 """The flags of the clusters whose tests hold in both modes: those of containers and of several machines."""
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Iterable
 from functools import wraps
@@ -17,7 +18,7 @@ from kctl.verbs.lib.flags import refusing_bad_values
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.declaration import Command, Setting, Value
 from kubeling.cluster.settings.layout import CONFIG_FILE
-from kubeling.cluster.settings.model import SETTINGS
+from kubeling.cluster.settings.model import POD_NETWORK_VARIABLE, SETTINGS
 from kubeling.cluster.settings.overrides import Overrides, with_user_defaults
 
 if TYPE_CHECKING:
@@ -102,12 +103,18 @@ def configurable(command: Callable[..., None]) -> Callable[..., None]:
 
 
 def user_defaults() -> Overrides:
-    """The settings in the user's own file. Raises ClusterError, OSError."""
+    """The user's settings for new clusters, from a file and a variable. Raises ClusterError, OSError."""
     with imports.quickly():
         from kubeling.cluster.settings import configfile  # noqa: PLC0415
 
     options = file_options(SettingOption(setting=setting) for setting in SETTINGS.values() if setting.user_default)
-    return Overrides(_values(configfile.of_user(options, Env.real()), options))
+    found = Overrides(_values(configfile.of_user(options, Env.real()), options))
+    network = os.environ.get(POD_NETWORK_VARIABLE)
+    if not network:
+        return found
+    if network not in SETTINGS['pod_network'].choices:
+        raise ClusterError(f'{POD_NETWORK_VARIABLE} must be private or loopback, not {network!r}.')
+    return found | Overrides({'pod_network': network})
 
 
 def completed(given: Overrides, data_dir: Path, *, is_copy: bool = False) -> Overrides:

@@ -65,7 +65,7 @@ class Mesh(Links):
         self._identity = Identity(env, (config.tls_cert, config.tls_key), (config.client_ca,))
         self._address = keeper.address, split_address(config.listen)[1] + CARRIER_OFFSET
         networks.meshed = True
-        self._carried = networks.node.pods if networks.node else (IPV4_LOOPBACK,)
+        self._carried = pool.private or (IPV4_LOOPBACK,)
         self._routes = Routes(keeper.address, networks, warn)
         self.offers = Offers()
         self.servers: tuple[str, ...] = ()
@@ -75,9 +75,12 @@ class Mesh(Links):
         services.store.add_indexer(ingress.INDEX, ingress.proxy_addresses)
         self._nodes = nodes
         self._nodes.on_change(self._on_node)
-        if networks.node is None:  # no machine listens at private addresses
+        if networks.node is None:  # else the router leads to all ports
             pods.on_change(partial(self._offer_declared, offers.of_pod))
             slices.on_change(partial(self._offer_declared, partial(offers.of_slice, config.name)))
+        self._is_traced_node = networks.node is None and bool(pool.private)
+        if self._is_traced_node:
+            services.on_change(partial(self._offer_declared, self._node_ports))
         keeper.annotations[CARRIER_ANNOTATION] = join_address(*self._address)
 
     def _on_node(self, old: Obj | None, new: Obj | None) -> None:
@@ -89,12 +92,23 @@ class Mesh(Links):
         source = new or old or {}
         self.offers.set(f'{namespace_of(source)}/{uid_of(source)}', declared)
 
+    def _node_ports(self, service: Obj) -> Iterable[Frontend]:
+        return offers.of_service(self._pool.node, service) if self._pool.node else ()
+
+    def _offer_own_address(self) -> None:
+        """Offer the ports of a traced node's private address, which is known only once it has its podCIDR."""
+        self.offers.set('/agent', [Frontend('TCP', self._pool.node, self._keeper.port)])
+        for service in self._services.list():
+            self._offer_declared(self._node_ports, None, service)
+
     async def run(self, ports: Ports, work: Work) -> None:
         """Serve until cancelled. Raises OSError when the carrier's port is taken."""
         own = ip_ranges(await self._pool.assigned())
         if not all(map(covers, self._carried, own)):  # the administrator routes others
             self.dialled.set()
             await asyncio.Event().wait()
+        if self._is_traced_node:
+            self._offer_own_address()
         dialler = partial(Dialler, env=self._env, ports=ports, tls=self._client_tls, warn=self.warn)
         work.remote = carrier = Carrier(self._address[0], self._table(), work, dialler)
         listener = Listener(

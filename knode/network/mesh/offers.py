@@ -3,7 +3,7 @@
 An offer is the JSON array `[source, [[protocol, ip, port], ...]]`. It replaces the earlier offer of its source.
 A source is NAMESPACE/ID.
 A pod with a network of its own offers the ports at which it listens. Other pods offer those that they or their
-Services declare.
+Services declare. A traced node with a private address also offers its node ports, host ports and API.
 """
 
 from __future__ import annotations
@@ -54,10 +54,19 @@ def decode(offer: bytes, pods: IPRange) -> tuple[str, list[Frontend]]:
 
 def of_pod(pod: Obj) -> Iterator[Frontend]:
     address = status_of(pod).get('podIP')
+    node = status_of(pod).get('hostIP')
     if address and not is_pod_finished(pod):
         for container in long_running(pod['spec']):
             for port in container.get('ports') or ():
                 yield Frontend(port.get('protocol') or 'TCP', address, port['containerPort'])
+                if node and port.get('hostPort'):  # `decode` drops it unless the node has a private address
+                    yield Frontend(port.get('protocol') or 'TCP', node, port['hostPort'])
+
+
+def of_service(node: str, service: Obj) -> Iterator[Frontend]:
+    for port in service['spec'].get('ports') or ():
+        if port.get('nodePort'):
+            yield Frontend(port.get('protocol') or 'TCP', node, port['nodePort'])
 
 
 def of_slice(node: str, piece: Obj) -> Iterator[Frontend]:

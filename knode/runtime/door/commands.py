@@ -7,11 +7,12 @@ A `spec` is a container in the form of `ContainerSpec.to_json`.
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+import sys
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, NoReturn
 
 from knode.runtime.shim import accounts, child, mounts, rootfs
 from knode.runtime.shim.contract import TRIAL_COMMAND
@@ -30,6 +31,7 @@ __all__ = [
     'open_layers',
     'run_here',
     'run_traced',
+    'run_with_network',
     'tracing_refusal',
 ]
 
@@ -92,6 +94,47 @@ def run_traced(spec: dict[str, Any], directory: str, *, offline: bool = False, g
         with suppress(ChildProcessError):  # all have been killed, and none may write while the layer is packed
             while True:
                 os.wait()
+
+
+def run_with_network(
+    directory: str,
+    network: Mapping[str, Any],
+    covers: Mapping[str, str],
+    start: Callable[[], NoReturn],
+    wait: Callable[[int], int],
+) -> int:
+    """Call `start` in a child that has a traced pod's network, but the caller's user, files and processes.
+
+    Returns what `wait` returns for the child, and ends all that the child has started. Raises OSError.
+    covers: by path, the file that the child sees there.
+    """
+    from knode.runtime.tracer.handle import Tracer  # noqa: PLC0415 — a cached build needs no tracer
+    from knode.runtime.tracer.settings import Mount, Settings  # noqa: PLC0415
+
+    shown = [Mount(source, target, read_only=True) for target, source in covers.items()]
+    settings = Settings((), f'{directory}/upper', shown, host_pids=True, host_ipc=True, host_network=True, owners=False)
+    user, group, groups, cwd = os.geteuid(), os.getegid(), os.getgroups(), os.getcwd()
+    tracer = Tracer(directory, network)
+    try:
+        command = os.fork()
+        if command == 0:
+            code = 1
+            try:
+                tracer.enter('command', settings._replace(hostname=os.uname().nodename))
+                os.setgroups(groups)
+                os.setgid(group)
+                os.setuid(user)
+                os.chdir(cwd)
+                start()
+            except SystemExit as e:
+                code = e.code if isinstance(e.code, int) else code
+            except OSError as e:
+                print(f'cannot start the command under a tracer: {e.strerror}', file=sys.stderr)
+            finally:
+                os._exit(code)
+        return wait(command)
+    finally:
+        tracer.close()
 
 
 def _run(spec: dict[str, Any], sandbox: ShimSandbox) -> int:

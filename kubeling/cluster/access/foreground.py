@@ -36,6 +36,11 @@ def run(argv: Sequence[str], environment: Mapping[str, str], started: Callable[[
     ignored_by_python = signal.SIGPIPE, signal.SIGXFSZ
     pid = os.posix_spawnp(argv[0], list(argv), environment, setsigmask=mask, setsigdef=ignored_by_python)
     started(pid)
+    return wait(pid)
+
+
+def wait(pid: int) -> int:
+    """Pass signals on to a child until it ends, and return its exit code. The caller has blocked AWAITED."""
     while not (ended := os.waitpid(pid, os.WNOHANG))[0]:
         number, from_terminal = _next_signal()
         if number in FORWARDED_SIGNALS and not (number in FROM_KEYS and from_terminal):  # the command got Ctrl-C itself

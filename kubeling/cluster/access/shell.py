@@ -1,4 +1,4 @@
-"""Moves this process into the network of a private node, with the cluster's DNS, the user's id and the user's files."""
+"""Runs a command in the network of a private node, with the cluster's DNS, the user's id and the user's files."""
 
 from __future__ import annotations
 
@@ -6,8 +6,10 @@ import asyncio
 import contextlib
 import os
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
+from typing import NoReturn
 
 from kcore import goyaml, nsswitch
 from kcore.env import Env
@@ -26,13 +28,17 @@ RESOLV_CONF = Path('/etc/resolv.conf')
 NSSWITCH_CONF = Path('/etc/nsswitch.conf')
 
 
-def enter(layout: Layout, node: str | None, env: Env) -> None:
-    """Enter the network of a node, by default the first. The process must have one thread. Raises ClusterError."""
+def run(layout: Layout, node: str | None, execute: Callable[[Mapping[str, str]], NoReturn], env: Env) -> int:
+    """Call `execute` with a program's environment, in the network of a node, by default the first.
+
+    The process must have one thread. With traced pods that happens in a child, whose exit code is returned.
+    Raises ClusterError.
+    """
     names = [layout.node_name(n) for n in range(1, layout.settings.nodes + 1)]
     if not layout.settings.is_private:
         raise ClusterError(
             f'this machine reaches the pods and Services of {layout.data} directly. '
-            '`kctl shell` is for a cluster that was created with --pod-network private.'
+            '`kctl shell` is for a cluster with private addresses.'
         )
     if not names or node not in (None, *names):
         raise ClusterError(f'the nodes of this machine are: {", ".join(names) or "none"}.')
@@ -44,18 +50,24 @@ def enter(layout: Layout, node: str | None, env: Env) -> None:
     owner = layout.data.stat().st_uid
     if owner != uid:
         raise ClusterError(f'{layout.data} belongs to user {owner}; run this command as that user.')
-    if is_traced(layout):
-        raise ClusterError('`kctl shell` needs namespaces, and this cluster traces its pods; use `kctl port-forward`.')
+    node = node or names[0]
+    files = _resolver_files(layout, env)
+    start = partial(execute, _environment(layout, os.environ, env))
     try:
-        user, network = asyncio.run(_namespaces(layout, node or names[0], env))
+        if is_traced(layout):
+            from kubeling.cluster.access import traced_shell  # noqa: PLC0415 — slow to import
+
+            return traced_shell.run(layout, names.index(node) + 1, files, start, env)
+        user, network = asyncio.run(_namespaces(layout, node, env))
         if user is not None:
             kernel.join(user, kernel.CLONE_NEWUSER)
         kernel.join(network, kernel.CLONE_NEWNET)
-        _use_cluster_dns(layout, env)
+        _cover(layout, files)
         if user is not None:
             _show_own_ids(uid, gid)
     except (NetworkError, OSError) as e:
-        raise ClusterError(f'cannot enter the network of {node or names[0]}: {e}.') from e
+        raise ClusterError(f'cannot enter the network of {node}: {e}.') from e
+    start()
 
 
 async def _namespaces(layout: Layout, node: str, env: Env) -> tuple[int | None, int]:
@@ -69,13 +81,18 @@ async def _namespaces(layout: Layout, node: str, env: Env) -> tuple[int | None, 
         return None if user is None else os.dup(user), network
 
 
-def _use_cluster_dns(layout: Layout, env: Env) -> None:
-    """Cover the resolver's files in a new mount namespace. systemd-resolved and mDNS must not be asked first."""
-    kernel.unshare(kernel.CLONE_NEWNS)
-    kernel.mount('', '/', flags=kernel.MS_REC | kernel.MS_SLAVE)
+def _resolver_files(layout: Layout, env: Env) -> dict[Path, bytes]:
+    """The files that lead to the cluster's DNS. systemd-resolved and mDNS must not be asked first."""
     files = {RESOLV_CONF: f'nameserver {layout.cluster_dns}\nsearch {_search(layout)}\noptions ndots:5\n'.encode()}
     if env.disk.exists(NSSWITCH_CONF):
         files[NSSWITCH_CONF] = nsswitch.files_and_dns(env.disk.read(NSSWITCH_CONF).decode(errors='replace')).encode()
+    return files
+
+
+def _cover(layout: Layout, files: Mapping[Path, bytes]) -> None:
+    """Cover files of the machine, in a new mount namespace."""
+    kernel.unshare(kernel.CLONE_NEWNS)
+    kernel.mount('', '/', flags=kernel.MS_REC | kernel.MS_SLAVE)
     for path, content in files.items():
         with tempfile.NamedTemporaryFile(dir=layout.data / 'run', buffering=0) as file:
             file.write(content)
@@ -93,7 +110,7 @@ def _show_own_ids(uid: int, gid: int) -> None:
         host.write_file(f'/proc/self/{name}', text)
 
 
-def environment(layout: Layout, outside: Mapping[str, str], env: Env) -> dict[str, str]:
+def _environment(layout: Layout, outside: Mapping[str, str], env: Env) -> dict[str, str]:
     """The environment of a program inside `kctl shell`.
 
     With LOCALDOMAIN, glibc does not ask nscd (source: nscd/nscd_getai.c).

@@ -101,7 +101,8 @@ def _planned(data: Path, request: StartRequest, env: Env) -> Layout:
     unchecked = given.only('published', 'mounts', *((*network.NAMES, 'ip_family') if request.source else ()))
     cleared = override(mounts=())
     before = Overrides.of(Layout.load_or_default(data, env).settings).only('mounts')
-    layout = preparation.layout_for(data, given.without(*unchecked.by_name) | cleared, env).changed(before | unchecked)
+    checked = given.without(*unchecked.by_name) | cleared
+    layout = preparation.layout_for(data, checked, env, has_pods_here=False).changed(before | unchecked)
     if not request.source:
         release.checked(layout, given.release, env, new=is_new)
     ports.of(layout)

@@ -12,11 +12,7 @@ from kubeling.cluster.settings.layout import CONTAINER_FILE, Layout
 from kubeling.cluster.settings.systems import IS_LINUX
 
 HELLO = '  {kubectl} scale deployment hello --replicas=5\n'
-CURL = "  curl http://$({kubectl} get pod -l app=hello -o jsonpath='{{.items[0].status.podIP}}'):8080\n"
-FOR_CHARTS = (
-    'Pods have loopback addresses, and nodes share the ports and files of this machine. '
-    'For public charts, create a cluster with --pod-network private.'
-)
+ON_LOOPBACK = '! Pods have loopback addresses, and nodes share the ports and files of this machine: {why}.'
 
 
 def kctl() -> str:
@@ -44,7 +40,8 @@ def data_dir_option(layout: Layout) -> str:
     return '' if layout.data == Path(os.getcwd()) / '.kubeling' else f' --data-dir {shlex.quote(str(layout.data))}'
 
 
-def what_to_try(layout: Layout, *, hello: bool) -> str:
+def what_to_try(layout: Layout, *, hello: bool, url: str = '') -> str:
+    """The next commands. url: that of the example."""
     kubectl = 'kubectl' if shutil.which('kubectl') else kctl()
     more = HELLO.format(kubectl=kubectl) if hello else f'  {cluster(layout, "up --example hello")}\n'
     in_container = (layout.data / CONTAINER_FILE).exists()
@@ -53,11 +50,10 @@ def what_to_try(layout: Layout, *, hello: bool) -> str:
         more += f'  {kubectl} logs -f deploy/hello\n'
     if in_container:  # this machine does not reach the addresses of pods
         more += f'  {kubectl} port-forward service/hello 8080:80\n' if hello else ''
-    elif layout.settings.is_private and has_real_pods:
-        inside = '-- curl http://hello' if hello else "   # a shell in the cluster's network"
-        more += f'  {kctl()} shell{data_dir_option(layout)} {inside}\n'
-    elif hello and has_real_pods:
-        more += CURL.format(kubectl=kubectl)
+    elif url:
+        more += f'  curl {url}\n'
+    if layout.settings.is_private and has_real_pods and not in_container:
+        more += f"  {kctl()} shell{data_dir_option(layout)}    # a shell in the cluster's network\n"
     return f"""
   export KUBECONFIG={shown(layout.kubeconfig)}
   {kubectl} get nodes,pods -o wide

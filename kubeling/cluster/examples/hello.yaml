@@ -1,6 +1,5 @@
 # Two replicas of a small HTTP server, each a process with an address of its own.
-# Try: curl http://$(kubectl get pod -l app=hello -o jsonpath='{.items[0].status.podIP}'):8080
-# With --pod-network private: kctl shell -- curl http://hello
+# Try: curl $(kctl url hello)
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -30,16 +30,18 @@ TERMINALS = 3
 """The number of terminals in which `kctl cluster server` runs one cluster."""
 
 
-def layout_for(data: Path, given: Overrides, env: Env, *, in_terminals: bool = False) -> Layout:
+def layout_for(
+    data: Path, given: Overrides, env: Env, *, in_terminals: bool = False, has_pods_here: bool = True
+) -> Layout:
     """The layout to start: the given settings, else those that ran here before, else the defaults.
 
-    Raises ClusterError.
+    has_pods_here: its pods are neither simulated nor in a container. Raises ClusterError.
     """
     before = _existing(data, env)
     given = with_implied(given)
     if before is None:
         given = _for_strict_run(given)
-        base = network.chosen(Layout(data), given)
+        base = network.chosen(Layout(data), network.with_default(given, ClusterSettings()) if has_pods_here else given)
     else:
         network.require_same(before, given)
         base = before

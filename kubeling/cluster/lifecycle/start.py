@@ -15,7 +15,7 @@ from kubeling.cluster.directory import hints, installations, lock, supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import down, launch, preparation
 from kubeling.cluster.reports.progress import Progress
-from kubeling.cluster.settings import systems
+from kubeling.cluster.settings import network, systems
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import Overrides, with_implied
 
@@ -89,5 +89,5 @@ def start_cluster(
             launch.wait_until_up(layout, reports, env, progress)
         has_real_pods = systems.IS_LINUX and layout.settings.nodes
         if new and has_real_pods and 'pod_network' not in given and not layout.settings.is_private:
-            progress.say(hints.FOR_CHARTS)
+            progress.say(hints.ON_LOOPBACK.format(why=network.obstacle(layout.settings)))
     return Started(layout, None)

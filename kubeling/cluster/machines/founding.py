@@ -51,7 +51,8 @@ It keeps resource versions from going backwards, and makes watching clients list
 
 def new_cluster(data: Path, given: Overrides, env: Env) -> MachineLayout:
     base = Layout(data, machine_defaults()).changed(given.where(lambda setting: setting.fixed))
-    layout = new_machine(network.chosen(base, given), given, env, server=True)
+    base = network.chosen(base, network.with_default(given, machine_defaults()))
+    layout = new_machine(base, given, env, server=True)
     layout = layout.changed(override(name=layout.machine))
     check_storage(layout, env, new=True)
     if env.disk.exists(data / ROSTER_FILE) and env.disk.exists(layout.pki):

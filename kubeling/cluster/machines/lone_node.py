@@ -22,7 +22,7 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines.settings import host_name, source_address
 from kubeling.cluster.plan import arguments, node_flags
 from kubeling.cluster.settings import network, stored, values
-from kubeling.cluster.settings.layout import ADDRESSES, DNS_PORT, KUBELET_PORT, Layout
+from kubeling.cluster.settings.layout import ADDRESSES, DNS_PORT, KUBELET_PORT, PORTS, Layout
 from kubeling.cluster.settings.overrides import Overrides, machine_defaults, override
 
 JOINED_BLOCK = IPV4.range(f'127.{ADDRESSES["joined nodes"]}.0.0/11')
@@ -38,6 +38,11 @@ class LoneNode:
     listen: str
     """HOST[:PORT] of the kubelet API; empty for the address that reaches the server."""
     cluster_dns: str
+
+    @property
+    def _port_base(self) -> int:
+        """The first port of the cluster, which decides its block of loopback addresses."""
+        return (urlsplit(self.server).port or 443) - PORTS['api'][0]
 
     def run(self, found: DiscoveredCluster | None, env: Env) -> int:
         """Run the agent, and return its exit code. found: None if the node has its credentials.
@@ -57,7 +62,8 @@ class LoneNode:
         if found is not None:
             asyncio.run(credentials.request(found))
         print(f'node {name} at {listen}; Ctrl-C stops it, its pods keep running', file=sys.stderr, flush=True)
-        settings = override(image_sources=image_sources(self.data, given, env)).applied_to(layout.settings)
+        layout = layout.changed(override(image_sources=image_sources(self.data, given, env), port_base=self._port_base))
+        settings = layout.settings
         certificate, key = credentials.pair('serving')
         flags = {
             'name': name,
@@ -71,7 +77,7 @@ class LoneNode:
             'register-with-taints': ','.join(settings.taints),
             **dns_flags(self.cluster_dns, host),
         }
-        words = [*(f'--{flag}={value}' for flag, value in flags.items()), *arguments(node_flags(settings))]
+        words = [*(f'--{flag}={value}' for flag, value in flags.items()), *arguments(node_flags(layout))]
         return process.main('knode', agent.joined(credentials), NodeConfig.load(words, prog='kctl agent'))
 
 

@@ -70,6 +70,7 @@ ADDRESSES = {'pods': 64, 'services': 96, 'nodes': 128, 'joined nodes': 160, 'loa
 PORTS = {
     'api': range(3, 12),
     'registry': range(15, 16),
+    'ingress': range(16, 18),
     'store': range(21, 30),
     'store http': range(41, 50),
     'manager': range(61, 80),
@@ -137,6 +138,11 @@ class Layout:
     def registry_host(self) -> str:
         """The cluster's own registry, as image names have it."""
         return f'localhost:{self.address("registry", 1)[1]}'
+
+    @property
+    def ingress_ports(self) -> tuple[int, int]:
+        """The ports of localhost at which Ingresses answer HTTP and HTTPS."""
+        return self._port('ingress', 1)[1], self._port('ingress', 2)[1]
 
     @property
     def context(self) -> str:
@@ -254,6 +260,11 @@ class Layout:
     @property
     def pki(self) -> Path:
         return self.data / 'pki'
+
+    @property
+    def policies(self) -> Path:
+        """The NetworkPolicies of traced pods, which all nodes of this machine share."""
+        return self.data / 'run' / 'policies'
 
     def manifests(self, n: int) -> Path:
         """Static pods of node `n`."""

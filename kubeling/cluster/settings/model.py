@@ -34,6 +34,7 @@ UPSTREAM = 'upstream'
 CONTROL_PLANE_VARIABLE = 'KUBELING_CONTROL_PLANE'
 PROGRAMS_VARIABLE = 'KUBELING_CONTROL_PLANE_DIR'
 PACE_VARIABLE = 'KUBELING_PACE'
+POD_NETWORK_VARIABLE = 'KUBELING_POD_NETWORK'
 HERE = 'here'
 ENGINES = ('docker', 'podman')
 
@@ -201,8 +202,8 @@ class ClusterSettings(_KindSettings):
     )
     pod_network: PodNetwork = setting(  # noqa: RUF009 — a text is immutable
         LOOPBACK,
-        'For a new cluster. loopback (default): this machine reaches every pod. '
-        'private: each node has a network and files of its own, as public charts expect.',
+        'For a new cluster. private (default, where the machine allows it): each node has a network and files of its '
+        f'own. loopback: this machine reaches every pod, and shares its ports. Also {POD_NETWORK_VARIABLE}.',
         commands=Command.STARTS,
         fixed=True,
         travels=True,
@@ -211,7 +212,7 @@ class ClusterSettings(_KindSettings):
     )
     pod_range: str = setting(
         '',
-        f'With --pod-network private: the addresses of pods and nodes ({CLUSTER_CIDR}); or one range of each family.',
+        f'The private addresses of pods and nodes ({CLUSTER_CIDR}); or one range of each family.',
         commands=Command.STARTS,
         fixed=True,
         user_default=True,
@@ -220,7 +221,7 @@ class ClusterSettings(_KindSettings):
     )
     service_range: str = setting(
         '',
-        f'With --pod-network private: the addresses of Services ({SERVICE_CIDR}); or one range of each family.',
+        f'The private addresses of Services ({SERVICE_CIDR}); or one range of each family.',
         commands=Command.STARTS,
         fixed=True,
         user_default=True,
@@ -253,7 +254,7 @@ class ClusterSettings(_KindSettings):
     # The nodes
     mounts: tuple[str, ...] = setting(
         (),
-        'With --pod-network private: mount a path of this machine in each node; may be repeated.',
+        'Mount a path of this machine in each node with private addresses; may be repeated.',
         commands=Command.STARTS,
         restored=False,
         option='mount',

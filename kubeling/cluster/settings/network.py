@@ -35,8 +35,9 @@ from kcore.ip import (
 )
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
-from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE, family_option
+from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE, ClusterSettings, family_option
 from kubeling.cluster.settings.overrides import Overrides, override
+from kubeling.cluster.settings.systems import IS_LINUX
 
 L = TypeVar('L', bound=Layout)
 NAMES = ('pod_network', 'pod_range', 'service_range')
@@ -55,9 +56,29 @@ ALLOW_LOW_PORTS = '`sudo sysctl -w net.ipv4.ip_unprivileged_port_start=0`'
 SERVICE_PREFIXES = {IPV4: range(12, 28), IPV6: range(48, 124)}
 
 
+def with_default(given: Overrides, defaults: ClusterSettings) -> Overrides:
+    """The settings of a new cluster with real pods: they have private addresses, unless this machine allows none."""
+    wanted = given.applied_to(defaults)
+    if 'pod_network' in given or not (IS_LINUX and wanted.nodes) or obstacle(wanted):
+        return given
+    return given | override(pod_network=PRIVATE)
+
+
+def obstacle(settings: ClusterSettings) -> str:
+    """Why a new cluster cannot have the usual private addresses on this machine; empty if it can."""
+    from kubeling.cluster.settings.sandbox import why_not_private  # noqa: PLC0415 — Linux only
+
+    taken = machine_networks()
+    for ranges in zip(*USUAL_RANGES[IPV4], strict=True):
+        if all(any(map(ip_range(text).overlaps, taken)) for text in ranges):
+            return "this machine's networks overlap the usual private ranges"
+    return why_not_private(settings.sandbox, settings.machine_programs)
+
+
 def chosen(layout: L, given: Overrides) -> L:
     """The layout of a new cluster with the network that the options ask for. Raises ClusterError."""
-    if given.values.is_upstream:
+    has_ranges = 'pod_range' in given or 'service_range' in given
+    if given.values.is_upstream or has_ranges:
         given = override(pod_network=PRIVATE) | given
     asked = given.values
     given.only('ip_family').validate()
@@ -67,7 +88,7 @@ def chosen(layout: L, given: Overrides) -> L:
             f'--ip-family {asked.ip_family} needs --pod-network private: IPv6 has only one loopback address.'
         )
     if not (asked.is_private or needs_private):
-        if 'pod_range' in given or 'service_range' in given:
+        if has_ranges:
             raise ClusterError('--cluster-cidr and --service-cidr need --pod-network private.')
         return layout
     taken = machine_networks()

@@ -10,7 +10,7 @@ from typing import Any, ParamSpec
 from kcore.features.choice import RequestedChoice
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.declaration import Setting
-from kubeling.cluster.settings.model import REMEMBERED, SETTINGS, UPSTREAM, ClusterSettings, StartSettings
+from kubeling.cluster.settings.model import LOOPBACK, REMEMBERED, SETTINGS, UPSTREAM, ClusterSettings, StartSettings
 
 P = ParamSpec('P')
 
@@ -103,7 +103,7 @@ def with_user_defaults(given: Overrides, defaults: Overrides, *, is_copy: bool) 
     is_upstream = with_implied(given).values.is_upstream
     if is_upstream:  # it has no choice of network
         defaults = defaults.without('pod_network')
-    if is_copy or not (is_upstream or (defaults | given).values.is_private):
+    if is_copy or (defaults | given).by_name.get('pod_network') == LOOPBACK:
         defaults = defaults.without('pod_range', 'service_range')
     return defaults | given
 

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
+import functools
 from typing import cast
 
+from kcore.env import Env
 from kcore.ip import IPV6
 from kcore.tasks import BadSetting
 from knode.node.linux import userns
 from knode.runtime.choice import SandboxKind, SandboxSetting, choose_for_node, choose_sandbox
+from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings, family_option
@@ -29,6 +33,24 @@ def is_traced(layout: Layout) -> bool:
     settings = layout.settings
     choice = choose_for_node(cast('SandboxSetting', settings.sandbox), layout.data, settings.machine_programs)
     return choice.kind is SandboxKind.TRACING
+
+
+@functools.cache
+def why_not_private(sandbox: str, machine_programs: str) -> str:
+    """Why nodes with these settings cannot have private addresses on this machine; empty if they can. Blocks."""
+    why = 'tracing is refused' if sandbox == SandboxKind.TRACING else in_a_fork(_try_namespaces)
+    try:
+        if why and choose_for_node(cast('SandboxSetting', sandbox), None, machine_programs).kind is SandboxKind.TRACING:
+            return ''
+    except BadSetting as e:
+        return str(e)
+    return why
+
+
+def _try_namespaces() -> str:
+    from knode.network.netns.trial import private_network_refusal  # noqa: PLC0415 — each component would inherit it
+
+    return asyncio.run(private_network_refusal(Env.real()))
 
 
 def with_file_permissions(given: Overrides) -> Overrides:

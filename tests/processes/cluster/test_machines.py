@@ -25,7 +25,7 @@ from kubeling.packages import PACKAGES
 from scripts.chaos_runs.machines import Writer, failed, meanwhile
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import ROOT, Lab
-from tests.support.clusters import MODE
+from tests.support.clusters import IS_PRIVATE, MODE
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.needs('lab')]
 
@@ -249,7 +249,7 @@ def upgrade(s):
             with s.lab.outside.network():
                 assert hello(machine.address, NODE_PORT).startswith('web-')
             with machine.network():
-                assert hello(*((machine.address, NODE_PORT) if MODE else (cluster_ip, 8080))).startswith('web-')
+                assert hello(*((machine.address, NODE_PORT) if IS_PRIVATE else (cluster_ip, 8080))).startswith('web-')
 
     with meanwhile(s.writer.run, *(partial(requests, machine) for machine in s.machines)):
         for _ in s.machines:

@@ -188,8 +188,11 @@ def test_any_terminal_can_be_closed_and_nothing_is_left_after_the_last(
     cluster = machines.cluster
     machines.run_pods()
     started = all_processes(cluster)
+    url = cluster.kctl('url', 'hello').stdout.strip()
     for closed in closings:
         close_and_check(machines, closed)
+        cluster.kctl('caught-up')
+        assert cluster.run('curl', '-sS', url).stdout.startswith('Hello from hello-')
         assert cluster.kctl('exec', 'deploy/hello', '--', 'echo', 'failed over').stdout == 'failed over\n'
         machines.start(closed)
         neighbour = machines.windows[closed % len(ALL) + 1]

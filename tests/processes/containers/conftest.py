@@ -6,8 +6,8 @@ import pytest
 
 from tests.support.clusters import port_bases
 from tests.support.containers.fixtures import (
-    default_machine,
-    default_pods,
+    loopback_machine,
+    loopback_pods,
     machine,
     pods,
     private_machine,
@@ -17,8 +17,8 @@ from tests.support.containers.fixtures import (
 from tests.support.containers.traced import EXCEPTIONS
 
 __all__ = [
-    'default_machine',
-    'default_pods',
+    'loopback_machine',
+    'loopback_pods',
     'machine',
     'pods',
     'port_bases',

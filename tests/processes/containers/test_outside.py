@@ -8,12 +8,14 @@ import json
 import sys
 
 from kclient.catchup import caught_up
+from kcore.contracts.capabilities import TRACED_ROW_START
 from kcore.env import Env
 from kcore.meta.gvk import SECRETS, SERVICES
 from kubeling.cluster.pki import certificates as pki
 from kubeling.cluster.pki import credentials
 from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, World
+from tests.support.containers.refusals import AS_UBUNTU
 from tests.support.containers.servers import VALIDATING, WEBHOOK, probed, refusal
 from tests.support.hush import hushed
 
@@ -71,6 +73,7 @@ def test_a_shell_has_the_clusters_names_and_api_and_the_users_id_and_passes_on_t
     if user.prefix:  # the namespace in which this cluster's ordinary user exists
         supervisor = json.loads((user.data / 'run' / 'supervisor.pid').read_text())['pid']
         user.prefix = ('nsenter', '--user', '--preserve-credentials', f'--target={supervisor}')
+        user.prefix += AS_UBUNTU if TRACED_ROW_START in user.printed else ()
     outside = user.run(*user.prefix, sys.executable, '-c', 'import os; print(os.getuid(), os.getcwd())').stdout.split()
     done = user.kctl('shell', f'--data-dir={user.data}', '--', sys.executable, '-c', INSIDE, check=False)
     assert done.returncode == 7, done.stderr

@@ -33,8 +33,8 @@ def _hinted(piece) -> int:
     return sum('hints' in endpoint for endpoint in piece.get('endpoints') or ())
 
 
-async def test_pods_reach_any_added_range_and_the_machine_reaches_one_on_loopback(default_pods):
-    pods = default_pods
+async def test_pods_reach_any_added_range_and_the_machine_reaches_one_on_loopback(loopback_pods):
+    pods = loopback_pods
     await service_in(pods, 'outside', '198.18.0.0/28')
     address = await service_in(pods, 'loopback', f'127.33.{pods.machine.port_base // 100 % 256}.0/28')
     await clients_reach_their_own_node(pods)

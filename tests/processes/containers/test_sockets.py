@@ -56,8 +56,8 @@ async def test_a_private_pod_finds_its_address_on_its_interface(private_pods):
     assert f'addr:{address} ' in by_ioctl
 
 
-async def test_two_pods_listen_on_port_80_and_see_their_clients_addresses(default_pods):
-    pods = default_pods
+async def test_two_pods_listen_on_port_80_and_see_their_clients_addresses(loopback_pods):
+    pods = loopback_pods
     container = {'ports': [{'containerPort': 80, 'hostPort': 18092}]}
     a, b = await asyncio.gather(serve(pods, 'a', 80, container=container), serve(pods, 'b', 80))
     spec = {'selector': {'name': 'a'}, 'ports': [{'port': 443, 'targetPort': 80}]}

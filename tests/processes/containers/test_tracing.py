@@ -122,11 +122,6 @@ with open('/dev/termination-log', 'w') as log:
     assert first(await pods.phase('p', 'Succeeded'))['state']['terminated']['message'] == 'eyJ'
 
 
-def test_a_shell_in_the_network_of_a_traced_cluster_is_refused(private_machine):
-    done = private_machine.kctl('shell', '--data-dir', str(private_machine.data), '--', 'true', check=False)
-    assert 'this cluster traces its pods' in done.stderr
-
-
 async def test_volumes_have_the_owners_that_a_kubelet_gives_them(pods):
     await pods.make(SECRETS, 's', stringData={'key': hushed('key')})
     request = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Mi'}}}

@@ -65,8 +65,8 @@ async def test_no_mount_point_is_made_in_a_read_only_host_path(pods):
     assert not os.listdir(folder)
 
 
-async def test_a_log_shipper_finds_the_logs_of_its_node_beside_those_of_the_machine(default_pods):
-    pods = default_pods
+async def test_a_log_shipper_finds_the_logs_of_its_node_beside_those_of_the_machine(loopback_pods):
+    pods = loopback_pods
     await pods.create('app', 'sh', '-c', 'echo hello; trap exit TERM; sleep 600 & wait')
     pod = await pods.running('app')
     await says(pods, 'app', 'hello')
@@ -96,16 +96,16 @@ async def test_a_log_shipper_finds_the_logs_of_its_node_beside_those_of_the_mach
     assert sorted(os.listdir('/var/log')) == machine
 
 
-async def test_a_host_path_that_cannot_be_created_gets_advice_or_is_empty_for_a_reader(default_pods):
-    pods = default_pods
+async def test_a_host_path_that_cannot_be_created_gets_advice_or_is_empty_for_a_reader(loopback_pods):
+    pods = loopback_pods
     volumes = host_paths(v='/sys/new')
     assert await pods.script('ls -A /v', volumes=volumes, container=mounted(('v', '/v', {'readOnly': True}))) == []
     await pods.create('q', 'true', volumes=volumes, container=mounted(('v', '/v')))
     assert '--pod-network private' in await pods.event('FailedMount', saying='/sys/new: ')
 
 
-async def test_a_bidirectional_mount_of_the_machine_is_refused_with_advice(default_pods, tmp_path):
-    pods = default_pods
+async def test_a_bidirectional_mount_of_the_machine_is_refused_with_advice(loopback_pods, tmp_path):
+    pods = loopback_pods
     container = mounted(('v', '/v', {'mountPropagation': 'Bidirectional'}), securityContext={'privileged': True})
     await pods.create('p', 'true', volumes=host_paths(v=str(tmp_path)), container=container)
     await pods.event('Failed', saying='--pod-network private')

@@ -12,7 +12,7 @@ import pytest
 
 from kcore.contracts.capabilities import TRACED_ROW_START
 from kcore.meta.gvk import EVENTS
-from tests.support.clusters import MODE, PRIVATE, LocalCluster
+from tests.support.clusters import IS_PRIVATE, LOOPBACK, MODE, PRIVATE, LocalCluster
 from tests.support.conformance.pods import WITHIN_S, World, condition, open_world
 from tests.support.containers.refusals import AS_UBUNTU
 from tests.support.needs import is_met
@@ -46,7 +46,7 @@ def _cluster(user, folder, port_base, *flags):
 
 @pytest.fixture(scope='package')
 def machine(user, registry, tmp_path_factory, port_bases):
-    programs = ('--mount', '/usr:/usr:ro', '--mount', '/etc:/etc:ro') if MODE else ()
+    programs = ('--mount', '/usr:/usr:ro', '--mount', '/etc:/etc:ro') if IS_PRIVATE else ()
     yield from _cluster(user, tmp_path_factory.mktemp(user), next(port_bases), *MODE, *programs)
 
 
@@ -146,15 +146,15 @@ async def private_pods(private_machine, registry):
 
 
 @pytest.fixture(scope='package')
-def default_machine(request, user, registry, tmp_path_factory, port_bases):
-    """A cluster in the default mode, even if `machine` is private."""
-    if MODE:
-        yield from _cluster(user, tmp_path_factory.mktemp(f'default-{user}'), next(port_bases))
+def loopback_machine(request, user, registry, tmp_path_factory, port_bases):
+    """A cluster with loopback addresses, even if `machine` is private."""
+    if IS_PRIVATE:
+        yield from _cluster(user, tmp_path_factory.mktemp(f'loopback-{user}'), next(port_bases), *LOOPBACK)
     else:
         yield request.getfixturevalue('machine')
 
 
 @pytest.fixture
-async def default_pods(default_machine, registry):
-    async with open_world(default_machine) as world:
-        yield Pods(world, default_machine, registry)
+async def loopback_pods(loopback_machine, registry):
+    async with open_world(loopback_machine) as world:
+        yield Pods(world, loopback_machine, registry)

@@ -18,7 +18,7 @@ from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, PODS, SECRETS
 from knode.runtime.shim.state import latest
 from scripts.lab.live_files import content_of
 from scripts.lab.waiting import until
-from tests.support.clusters import MODE
+from tests.support.clusters import IS_PRIVATE
 from tests.support.hush import hushed
 from tests.support.knode import kills
 from tests.support.knode.agent.fixtures import client, running, wait_for, world
@@ -73,7 +73,7 @@ async def test_the_outcome_of_a_finished_pod_is_reported(client):
 
 @pytest.mark.needs('userns')
 async def test_status_converges_to_the_truth_whatever_is_killed(tmp_path, remaining):
-    await kills.storm(tmp_path, steps=16, seed=7, private=bool(MODE))
+    await kills.storm(tmp_path, steps=16, seed=7, private=IS_PRIVATE)
     assert remaining(tmp_path) == []
 
 

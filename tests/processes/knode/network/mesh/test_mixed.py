@@ -15,7 +15,7 @@ from kcore.contracts.ingress import PROXY_SERVICE_LABELS
 from kcore.contracts.machines import NETWORK_ANNOTATION
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import Lab
-from tests.support.clusters import MODE, PRIVATE
+from tests.support.clusters import LOOPBACK, PRIVATE
 from tests.support.containers import prober
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.containers.policies import settled
@@ -26,7 +26,7 @@ DEFAULT = '/api/v1/namespaces/default'
 INGRESSES = '/apis/networking.k8s.io/v1/namespaces/default/ingresses'
 INGRESS_SERVICE = '/api/v1/namespaces/kube-system/services/kubeling-ingress'
 PODS = {'a': ('km1', 'own'), 'b': ('km2', 'own'), 'c': ('km3', 'own'), 'shared': ('km2', 'host')}
-CLUSTERS = [(True, 'routes'), (True, 'vxlan'), (True, 'carrier')] if MODE else [(False, 'routes'), (True, 'vxlan')]
+CLUSTERS = [(True, 'vxlan'), (False, 'routes'), (True, 'carrier')]
 GET = 'GET / HTTP/1.1\r\nHost: front\r\n\r\n'
 
 
@@ -168,7 +168,7 @@ def restart_agents_without_the_api(*machines):
 async def test_servers_see_their_clients_and_policies_hold_across_machines(tmp_path, private, network):
     with Lab(tmp_path) as lab, tempfile.TemporaryDirectory() as sockets:
         cluster = LabCluster(lab)
-        km1, km2 = cluster.form(1, 1, '--network', network, *(PRIVATE if private else ()))
+        km1, km2 = cluster.form(1, 1, '--network', network, *(PRIVATE if private else LOOPBACK))
         km3 = lab.machine()
         cluster.start(
             km3, *ORDINARY, 'kctl', 'agent', '--server=https://km1:6443', f'--token={cluster.tokens["agent"]}'

@@ -1,0 +1,32 @@
+"""Serves the Ingresses on ports of localhost too, where a browser reaches every host by a name in `.localhost`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import TypeVar
+
+from kcore.contracts.ingress import LOCALHOST_DOMAIN
+from kingress.plan.model import RoutingPlan
+from kingress.routing.table import PortSite
+
+T = TypeVar('T')
+_SUFFIX = LOCALHOST_DOMAIN.encode()
+
+
+def serve(plan: RoutingPlan, plain: PortSite, secure: PortSite) -> None:
+    """Add the sites of HTTP and HTTPS at the plan's two ports of localhost, if it has them."""
+    if plan.localhost_port:
+        for port, site in enumerate((plain, secure), plan.localhost_port):
+            plan.sites['TCP']['127.0.0.1', port] = replace(
+                site,
+                listeners={name: _with_aliases(hosts) for name, hosts in site.listeners.items()},
+                certificates=site.certificates and _with_aliases(site.certificates),
+                streams=_with_aliases(site.streams),
+                verifiers=_with_aliases(site.verifiers),
+                _cache={},
+            )
+
+
+def _with_aliases(by_host: Mapping[bytes, T]) -> dict[bytes, T]:
+    return {host + _SUFFIX: value for host, value in by_host.items() if host} | dict(by_host)
