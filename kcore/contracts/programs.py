@@ -8,6 +8,7 @@ from kcore.meta.objects import Obj, labels_of
 
 STAND_IN = 'catalogue://'
 """The beginning of a stand-in's image id, which a container's status shows."""
+StandInFiles = Literal['own', 'machine']
 StandInWrites = Literal['layer', 'machine']
 MachinePrograms = Literal['allow', 'refuse']
 SCHEMES = ('host:', 'py://', 'venv:')

@@ -202,6 +202,7 @@ class AgentParts:
             node_network=platform.networks.node if platform.networks else None,
             logs=self._logs.collector,
             root=platform.root,
+            stand_in_files=config.stand_in_files,
             stand_in_writes=config.stand_in_writes,
             machine_programs=config.machine_programs,
             trust_traced_pods=config.trust_traced_pods,

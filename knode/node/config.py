@@ -10,7 +10,7 @@ from kcore.contracts import nodemounts
 from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.contracts.pace import MOUNTED_CHANGE, PACE_HELP, PaceName
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, PublishedPort, check_ranges
-from kcore.contracts.programs import MachinePrograms, StandInWrites
+from kcore.contracts.programs import MachinePrograms, StandInFiles, StandInWrites
 from kcore.ip import IPV6, families_of
 from kcore.meta import quantity
 from kcore.settings import Address, Config, Field, IpAddress, relation
@@ -111,7 +111,10 @@ class NodeConfig(Config):
         description='Run traced containers, which are not isolated, also in baseline and restricted namespaces.',
     )
     machine_programs: MachinePrograms = Field(
-        'allow', description="Whether host:, py:// and venv: images run, and stand-ins see the machine's files."
+        'allow', description="Whether host:, py:// and venv: images run, and stand-ins may see the machine's files."
+    )
+    stand_in_files: StandInFiles = Field(
+        'own', description="Which files stand-ins see: their own and the machine's programs, or all of the machine's."
     )
     stand_in_writes: StandInWrites = Field(
         'layer', description='Where stand-ins write outside their volumes: to their own layer, or to the machine.'
@@ -177,7 +180,7 @@ class NodeConfig(Config):
         300.0, ge=0, description='How long a pressure condition stays after the pressure ends.'
     )
     image_sources: tuple[Literal['registry', 'catalogue'], ...] = Field(
-        ('catalogue',),
+        ('registry',),
         description='Sources of images, in order: registry, catalogue (built-in stand-ins).',
     )
     refuse_stand_ins: bool = Field(

@@ -17,7 +17,7 @@ import structlog
 from yarl import URL
 
 from kclient.errors import ClientError
-from kcore.contracts.programs import ENFORCE_LABEL, enforced_level, is_machine_program, needs_machine
+from kcore.contracts.programs import ENFORCE_LABEL, enforced_level, is_machine_program, is_stand_in, needs_machine
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj
 from knode.images.catalogue import Image
@@ -127,19 +127,27 @@ class Confinement:
         return None
 
     def image(self, image: Image) -> Image:
-        """The image as this pod may use it: a stand-in may lose access to the machine's files. Raises NodeError."""
+        """The image as this pod may use it: a stand-in is confined, unless the owner has asked for the machine's files.
+
+        Raises NodeError.
+        """
         state = self._state
         can = self._state.driver.capabilities
         own_users = state.pod['spec'].get('hostUsers') is False and not is_machine_program(image.reference)
-        if image.layers or can.simulated or not (state.confined or self._programs_refused or own_users):
+        is_required = state.confined or self._programs_refused or own_users
+        is_asked = 'machine' in {self._host.stand_in_files, self._host.stand_in_writes}
+        by_default = is_stand_in(image.id) and not is_asked
+        if image.layers or can.simulated or not (is_required or by_default):
             return image
         problem = f'the stand-in for image "{image.reference}" would see the machine\'s files'
-        if not state.checkpoint.level and not self._programs_refused:
+        if not (state.checkpoint.level or self._programs_refused or by_default):
             raise self._refusal(problem, '')
-        if not can.has_mounts:
-            raise RunError(
-                f'{problem}: this node has no mount namespaces (`kctl cluster status` shows how to get them)'
-            )
+        registry = self._host.images.registry
+        refusal = registry.refusal if registry else None
+        why = refusal if can.has_mounts else 'this node has no mount namespaces'
+        if why:
+            allow = '' if is_required else '. To allow that, start the cluster with --stand-in-files machine'
+            raise RunError(f'{problem}: {why} (`kctl cluster status` shows the remedy){allow}')
         seen = [
             path for path in visible_machine_paths() if state.paths.root.resolve().is_relative_to(Path(path).resolve())
         ]

@@ -13,7 +13,7 @@ from kclient.release import Release
 from kcore import installation
 from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.contracts.gaps import Gap
-from kcore.contracts.programs import MachinePrograms, StandInWrites
+from kcore.contracts.programs import MachinePrograms, StandInFiles, StandInWrites
 from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.meta.gvk import CONFIGMAPS, RUNTIMECLASSES, SECRETS, Resource
@@ -136,6 +136,7 @@ class NodeServices:
     pod_network: Network = 'auto'
     node_network: NodeNetwork | None = None
     machine_programs: MachinePrograms = 'allow'
+    stand_in_files: StandInFiles = 'own'
     stand_in_writes: StandInWrites = 'layer'
     trust_traced_pods: bool = False
     name_server: str = ''

@@ -95,6 +95,7 @@ def node_flags(layout: Layout) -> dict[str, str]:
     }
     flags = {name: ','.join(items) for name, items in lists.items() if items}
     flags |= {'sandbox': settings.sandbox, 'stand-in-writes': settings.stand_in_writes}
+    flags['stand-in-files'] = settings.stand_in_files
     flags |= _domain_flag(settings)
     if settings.is_private:
         flags |= {'pod-network': PRIVATE, 'cluster-cidr': settings.pod_range, 'service-cidr': settings.service_range}

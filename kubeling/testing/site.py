@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import hmac
+import os
 import secrets
 import socket
 from contextlib import ExitStack
@@ -29,7 +30,7 @@ from knode.agent import simulated_machine
 from knode.node.config import NodeConfig
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import LOCALHOST, TEST_PORT_BASE, Layout
-from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE
+from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE, SETTINGS
 from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.gaps import TEST_CLUSTERS
 from kubeling.testing import dials
@@ -47,6 +48,21 @@ ADMIN, TESTER = 'kubernetes-admin', 'kubeling:test'
 MANAGER = 'system:kube-controller-manager'
 SCHEDULER = 'system:kube-scheduler'
 _RANGES = {'api': ('service_cidr',), 'manager': ('cluster_cidr', 'cluster_dns', 'load_balancer_cidr')}
+
+
+def _asked_stand_ins() -> Overrides:
+    """The settings of stand-ins that the environment gives, as it does to `kctl cluster up`. Raises UsageError."""
+    found = {}
+    for setting in (SETTINGS['image_sources'], SETTINGS['stand_in_files']):
+        text = os.environ.get(setting.variable or '')
+        if text:
+            found[setting.name] = setting.parse(text) if setting.parse else text
+    given = Overrides(found)
+    try:
+        given.validate()
+    except ClusterError as e:
+        raise UsageError(str(e)) from None
+    return given
 
 
 class Site:
@@ -199,7 +215,7 @@ class Site:
             raise UsageError('pods="process" needs Linux')
         env = Env.real()
         nodes = self._shape.nodes
-        given = override(managers=1, port_base=TEST_PORT_BASE, image_sources=('catalogue',)) | self._shape.overrides
+        given = override(managers=1, port_base=TEST_PORT_BASE) | _asked_stand_ins() | self._shape.overrides
         if self._shape.ip_family != 'ipv4':
             given |= self._named_ranges()
         if TEST_CLUSTERS.policy.needs_file_permissions:

@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from kclient.blocking.http import Http
 from kclient.kubeconfig import load
 from kcore.env import Env
+from scripts.lab.localcluster import OFFLINE
 from scripts.lab.machines import Lab, LabError, Machine, Process
 from scripts.lab.waiting import until_sync
 
@@ -30,7 +31,7 @@ class LabCluster:
     def __init__(self, lab: Lab, env: Mapping[str, str] | None = None) -> None:
         """env: environment variables for every command, which set flags of the components."""
         self.lab = lab
-        self.env = {'KUBELING_IMAGE_SOURCES': 'catalogue', **(env or {})}
+        self.env = {**OFFLINE, **(env or {})}
         self.processes: dict[Machine, Process] = {}
         self.tokens: dict[str, str] = {}
         """The join tokens by role, as the first server printed them."""

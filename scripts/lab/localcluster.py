@@ -25,10 +25,15 @@ from kubeling.cluster.settings.layout import Layout
 
 ROOT = Path(__file__).resolve().parents[2]
 KCTL = (sys.executable, '-m', 'kctl')
-OFFLINE: Mapping[str, str] = {'KUBELING_IMAGE_SOURCES': 'catalogue'}
-"""The environment for each `kctl` that starts a cluster of ours, so that it asks no registry."""
 ON_LOOPBACK: Mapping[str, str] = {'KUBELING_POD_NETWORK': 'loopback'}
 """The environment of a cluster whose pods are dialled from the machine. An option overrides it."""
+OFFLINE: Mapping[str, str] = {'KUBELING_IMAGE_SOURCES': 'catalogue', 'KNODE_STAND_IN_FILES': 'machine'}
+"""The environment for each `kctl` that starts a cluster of ours, so that it asks no registry.
+
+Its stand-ins see the machine's files, through which tests and benchmarks observe them.
+"""
+OFFLINE_NODE: Mapping[str, str] = {'image_sources': 'catalogue', 'stand_in_files': 'machine'}
+"""The same as the settings `node` of a `Cluster(pods='process')`."""
 
 
 @contextlib.contextmanager

@@ -299,7 +299,8 @@ def test_the_strata_name_only_modules_that_exist() -> None:
 
 def dials_out(text: str) -> bool:
     """Whether a program of ours may start a cluster that takes images from public registries."""
-    return "'-m', 'kctl'" in text and not any(word in text for word in ('OFFLINE', '.environment'))
+    starts = any(words in text for words in ("'-m', 'kctl'", "pods='process'"))
+    return starts and not any(word in text for word in ('OFFLINE', '.environment', 'testing.own_cluster'))
 
 
 @pytest.mark.parametrize('folder', ['tests', 'bench', 'scripts'])

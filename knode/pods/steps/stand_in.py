@@ -1,4 +1,4 @@
-"""A stand-in reads the machine's files, and gets a writable layer so that it changes none of them."""
+"""A stand-in that is not confined reads the machine's files. It gets a writable layer, so that it changes none."""
 
 from __future__ import annotations
 

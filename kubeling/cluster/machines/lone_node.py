@@ -87,16 +87,15 @@ def dns_flags(cluster_dns: str, host: str) -> dict[str, str]:
 
 
 def image_sources(data: Path, given: Overrides, env: Env) -> tuple[str, ...]:
-    """The node's image sources, which are the only setting that it remembers. Raises CommandError."""
+    """The node's image sources, which are the only setting that it remembers. Raises CommandError.
+
+    `stored.FALLBACK` has to be given at each start, because the file does not tell it from the former default.
+    """
     file = data / 'image-sources'
     sources = given.values.image_sources
     if 'image_sources' not in given or sources == ('',):
-        if env.disk.exists(file):
-            sources = values.comma_list(read_text(env.disk, file))
-        elif env.disk.exists(data / 'pods'):  # a node that has run before it remembered its sources
-            sources = stored.from_json({}).image_sources
-        else:
-            sources = machine_defaults().image_sources
+        kept = values.comma_list(read_text(env.disk, file)) if env.disk.exists(file) else None
+        sources = machine_defaults().image_sources if kept is None or kept == stored.FALLBACK else kept
     try:
         values.check_image_sources(sources)
     except ClusterError as e:

@@ -290,10 +290,18 @@ class ClusterSettings(_KindSettings):
         on_machines='refuse',
         choices=('allow', 'refuse'),
     )
+    stand_in_files: str = setting(
+        'own',
+        "Which files the stand-ins of images see: their own and the machine's programs, or all of the machine's (own).",
+        commands=_IMAGES,
+        travels=True,
+        variable='KNODE_STAND_IN_FILES',
+        choices=('own', 'machine'),
+    )
     stand_in_writes: str = setting(
         'layer',
-        'Where the stand-ins of images write outside their volumes. With machine, a pod can change and remove your '
-        'files (layer).',
+        'Where the stand-ins of images write outside their volumes. With machine, a pod can read, change and remove '
+        'your files (layer).',
         commands=_IMAGES,
         variable='KNODE_STAND_IN_WRITES',
         choices=('layer', 'machine'),
@@ -322,12 +330,11 @@ class ClusterSettings(_KindSettings):
 
     # The images
     image_sources: tuple[str, ...] = setting(
-        ('registry', 'catalogue'),
-        'Where images come from, in order: registry, catalogue (stand-ins). Default: registry,catalogue.',
+        ('registry',),
+        'Where images come from, in order: registry, catalogue (stand-ins). Default: registry.',
         commands=_IMAGES,
         travels=True,
         user_default=True,
-        earlier=('catalogue', 'registry'),
         variable='KUBELING_IMAGE_SOURCES',
         parse=values.comma_list,
         check=values.check_image_sources,

@@ -13,6 +13,9 @@ from kubeling.cluster.settings.declaration import Setting, Value
 from kubeling.cluster.settings.model import REMEMBERED, ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides
 
+FALLBACK = ('registry', 'catalogue')
+"""The image sources that 0.8.0 and earlier stored if the user had named none."""
+
 
 def to_json(settings: ClusterSettings) -> Mapping[str, Value]:
     """The settings in cluster.json."""
@@ -21,8 +24,15 @@ def to_json(settings: ClusterSettings) -> Mapping[str, Value]:
 
 def from_json(stored: Mapping[str, object]) -> ClusterSettings:
     """Read the settings, and ignore other keys. Raises ValueError for a value of the wrong type."""
+    stored = converted(stored)
     values = {name: setting.from_json(stored.get(name, setting.if_absent)) for name, setting in REMEMBERED.items()}
     return Overrides(values).applied_to(ClusterSettings())
+
+
+def converted(stored: Mapping[str, object]) -> Mapping[str, object]:
+    """Drop the former default of `image_sources` from a file that was written before `stand_in_files` existed."""
+    is_former_default = 'stand_in_files' not in stored and stored.get('image_sources') == list(FALLBACK)
+    return {name: value for name, value in stored.items() if not (is_former_default and name == 'image_sources')}
 
 
 def travelling(settings: ClusterSettings) -> Overrides:

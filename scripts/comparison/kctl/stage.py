@@ -13,6 +13,7 @@ from pathlib import Path
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kubeling.testing import Cluster
+from scripts.lab.localcluster import OFFLINE_NODE
 from scripts.lab.waiting import until_sync
 from tests.support.kctl.verbs.like_kubectl import files, rig
 from tests.support.kctl.verbs.like_kubectl.rig import Lane, Outcome, Row
@@ -56,7 +57,7 @@ class Stage:
 def staged(folder: Path) -> Iterator[Stage]:
     """Start the cluster and its one real pod, and change to a directory with the rows' files."""
     manifests = files.write(Path(tempfile.mkdtemp(dir=folder)))
-    settings = {'node': {'stats_period_s': 1}}
+    settings = {'node': {'stats_period_s': 1, **OFFLINE_NODE}}
     with ExitStack() as stack:
         cluster = stack.enter_context(Cluster(nodes=1, pods='process', controllers=[], settings=settings))
         cluster.apply(files.WIDGETS)

@@ -23,7 +23,7 @@ from tests.support.commands import started
 
 @pytest.fixture(scope='module')
 def shared():
-    with local_cluster(stores=3, flags=['--image-sources=catalogue']) as made:
+    with local_cluster(stores=3, flags=['--image-sources=catalogue', '--stand-in-files=machine']) as made:
         yield made
 
 

@@ -34,6 +34,7 @@ def start(tmp_path):
     home = tmp_path / 'home'
     home.mkdir()
     env = {**os.environ, 'TMPDIR': str(home), 'HOME': str(home), 'KUBERNETES_SERVICE_HOST': '127.0.0.1'}
+    env['KNODE_STAND_IN_FILES'] = 'machine'
 
     def started(*args, prefix=()):
         argv = [*prefix, sys.executable, '-m', 'kctl', 'cluster', 'run', OFFLINE, *args]

@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from kubeling.testing import Cluster, run
+from scripts.lab.localcluster import OFFLINE_NODE
 from tests.support.testing.leftovers import nothing_remains
 from tests.support.testing.objects import deployment, pod_spec
 
@@ -35,7 +36,7 @@ async def the_example(cluster):
 @pytest.mark.parametrize('pods', ['simulated', 'process'])
 def test_the_same_test_runs_with_simulated_and_with_real_pods(pods):
     async def main():
-        async with Cluster(pods=pods) as cluster:
+        async with Cluster(pods=pods, settings={'node': OFFLINE_NODE}) as cluster:
             await the_example(cluster)
             cluster.nodes['node-2'].hang()
         assert asyncio.all_tasks() == {asyncio.current_task()}

@@ -17,6 +17,7 @@ from kcore.env import Env
 from kcore.meta.gvk import NODES
 from kubeling.cluster.pki import certificates as pki
 from kubeling.cluster.pki import credentials
+from scripts.lab.localcluster import OFFLINE
 from tests.support.paths import ROOT
 from tests.support.ports import free_port
 
@@ -57,9 +58,10 @@ class World:
         (self.root / f'{leaf.name}.conf').write_bytes(data)
 
     async def spawn(self, name: str, *argv: str) -> None:
+        offline = {'KNODE_IMAGE_SOURCES': 'catalogue', **OFFLINE}
         with (self.root / f'{name}.log').open('ab') as log:
             self.processes[name] = await asyncio.create_subprocess_exec(
-                *self.prefix, sys.executable, '-m', *argv, stdout=log, stderr=log, cwd=ROOT
+                *self.prefix, sys.executable, '-m', *argv, stdout=log, stderr=log, cwd=ROOT, env=offline | os.environ
             )
 
     async def start_api(self) -> None:

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from scripts.lab.localcluster import OFFLINE
 from tests.support.needs import which
 from tests.support.platforms.docker import BASE, base_import
 
@@ -51,7 +52,7 @@ class PodmanUser:
             'PATH': f'{self.home}/bin:{Path(sys.executable).parent}:/usr/bin:/usr/sbin',
             'XDG_RUNTIME_DIR': f'/run/user/{USER}',
             'KUBELING_BASE_IMAGE': BASE,
-            'KUBELING_IMAGE_SOURCES': 'catalogue',
+            **OFFLINE,
         }
         command = [*enter, 'setpriv', *AS_USER, *READING_ALL, 'env', '-C', self.home, *argv]
         done = subprocess.run(command, env=environment, input='', capture_output=True, text=True, check=False)

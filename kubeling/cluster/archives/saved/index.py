@@ -45,6 +45,8 @@ def read_settings(content: object) -> ClusterSettings:
 
     Raises ValidationError.
     """
+    if isinstance(content, dict):
+        content = stored.converted(content)
     return Overrides(dict(_Travelling.model_validate(content))).applied_to(ClusterSettings())
 
 

@@ -35,7 +35,8 @@ def node(env, tmp_path):
     ):
         """Build a `Confinement`. level: the namespace's; None if the API does not answer.
 
-        more: the pod's `spec`, and the capabilities of the `default` driver if the pod has another.
+        more: the pod's `spec`, the capabilities of the `default` driver if the pod has another, and the settings of
+        stand-ins, `files` and `writes`.
         """
 
         async def read(*_):
@@ -51,6 +52,8 @@ def node(env, tmp_path):
             default_driver=SimpleNamespace(capabilities=more.get('default', can)),
             objects=SimpleNamespace(read=read),
             machine_programs=programs,
+            stand_in_files=more.get('files', 'machine'),
+            stand_in_writes=more.get('writes', 'layer'),
             trust_traced_pods=trust,
             images=ImageStore(env, tmp_path, registry=RegistryImages(env, place)),
         )
@@ -103,6 +106,23 @@ async def test_a_node_that_refuses_machine_programs_runs_only_those_of_static_po
     static = await node('restricted', programs='refuse', meta=STATIC)
     static.check('host:/bin/sh')
     assert not static.image(stand_in('busybox')).layers
+
+
+@pytest.mark.parametrize('can', [ISOLATING, Capabilities(ids=UserIdMode.TRACED)], ids=['namespaces', 'tracing'])
+@pytest.mark.parametrize(('level', 'meta'), [('', None), (None, None), ('', STATIC)])
+async def test_a_stand_in_is_confined_unless_the_owner_asks_for_the_machines_files(node, can, level, meta):
+    usual = await node(level, can=can, meta=meta, files='own')
+    assert usual.image(stand_in('alpine')).layers
+    if level is not None:
+        assert not usual.image(program('host:/bin/sh')).layers
+        for asked in ({'files': 'machine'}, {'files': 'own', 'writes': 'machine'}):
+            assert not (await node(level, can=can, meta=meta, **asked)).image(stand_in('alpine')).layers
+
+
+async def test_a_stand_in_that_cannot_be_confined_starts_only_on_request(node):
+    with pytest.raises(RunError, match=r'no mount namespaces.*--stand-in-files machine'):
+        (await node('', can=Capabilities(), files='own')).image(stand_in('alpine'))
+    assert not (await node('', can=Capabilities(), files='machine')).image(stand_in('alpine')).layers
 
 
 async def test_a_pull_gets_no_more_rights_than_its_container(node):

@@ -15,6 +15,7 @@ from kcontrol.config import ControlConfig
 from kcore.env import Env
 from kcore.statefile import read_state
 from knode.network.proxy.gate import may_reach
+from kubeling.cluster.archives.saved.index import read_settings
 from kubeling.cluster.directory import claims
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.ports import choose
@@ -135,11 +136,22 @@ def test_the_sources_of_images_are_kept_and_may_change(tmp_path: Path) -> None:
         start(tmp_path, image_sources=comma_list('registry,registry'))
 
 
-def test_a_directory_written_by_7cb9d41_keeps_its_meaning_of_image_names(tmp_path: Path) -> None:
-    shape = '{"stores": 3, "nodes": 2, "apis": 1, "managers": 2, "port_base": 6440, "members": []}'
-    (tmp_path / 'cluster.json').write_text(shape)
-    assert start(tmp_path).settings.image_sources == ('catalogue', 'registry')
-    assert start(tmp_path / 'new').settings.image_sources == ('registry', 'catalogue')
+@pytest.mark.parametrize(
+    ('written', 'sources'),
+    [
+        ({}, ('registry',)),
+        ({'image_sources': ['registry', 'catalogue'], 'stand_in_writes': 'layer'}, ('registry',)),
+        ({'image_sources': ['catalogue', 'registry']}, ('catalogue', 'registry')),
+        ({'image_sources': ['catalogue']}, ('catalogue',)),
+    ],
+)
+def test_an_older_cluster_has_stand_ins_only_if_it_has_named_them(
+    tmp_path: Path, written: dict[str, object], sources: tuple[str, ...]
+) -> None:
+    (tmp_path / 'cluster.json').write_text(json.dumps({'stores': 3, 'nodes': 2, **written}))
+    for settings in (start(tmp_path).settings, read_settings(written)):
+        assert (settings.image_sources, settings.stand_in_files) == (sources, 'own')
+    assert start(tmp_path / 'new').settings.image_sources == ('registry',)
 
 
 def test_mirrors_and_plain_registries_are_kept_until_they_are_cleared(tmp_path: Path) -> None:
@@ -151,16 +163,16 @@ def test_mirrors_and_plain_registries_are_kept_until_they_are_cleared(tmp_path: 
         'insecure-registries': 'd.test:5000',
         'sandbox': 'auto',
         'stand-in-writes': 'layer',
+        'stand-in-files': 'own',
     }
     assert start(tmp_path, registry_mirrors=()).settings.registry_mirrors == ()
 
 
-def test_a_joined_node_keeps_the_image_sources_of_its_first_start(tmp_path: Path) -> None:
-    for _ in range(2):
-        assert image_sources(tmp_path, Overrides(), ENV) == ('registry', 'catalogue')
-        (tmp_path / 'pods').mkdir(exist_ok=True)
-    (tmp_path / 'image-sources').unlink()
-    assert image_sources(tmp_path, Overrides(), ENV) == ('catalogue', 'registry')
+def test_a_joined_node_keeps_its_image_sources_but_not_the_former_default(tmp_path: Path) -> None:
+    assert image_sources(tmp_path, Overrides(), ENV) == ('registry',)
+    for given, kept in ((('catalogue',), ('catalogue',)), (('registry', 'catalogue'), ('registry',))):
+        assert image_sources(tmp_path, override(image_sources=given), ENV) == given
+        assert image_sources(tmp_path, Overrides(), ENV) == kept
 
 
 @pytest.mark.parametrize(('flag', 'value'), [('stores', 5), ('port_base', 9000)])
@@ -290,6 +302,7 @@ def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
         | {'node_mounts': ('node-1=/c:/d',), 'registry_logins': '{}'},
         {'stand_in_writes': 'machine'},
         {'pace': 'kubernetes'},
+        {'stand_in_files': 'machine'},
     ):
         written |= added
         read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))

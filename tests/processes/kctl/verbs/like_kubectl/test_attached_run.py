@@ -10,7 +10,7 @@ import sys
 import pytest
 
 from kubeling.testing import Cluster
-from scripts.lab.localcluster import OFFLINE
+from scripts.lab.localcluster import OFFLINE, OFFLINE_NODE
 from tests.support.kubectl import KUBECTL
 
 ON_HOST = '--overrides={"spec":{"hostNetwork":true,"terminationGracePeriodSeconds":0}}'
@@ -18,7 +18,7 @@ ON_HOST = '--overrides={"spec":{"hostNetwork":true,"terminationGracePeriodSecond
 
 @pytest.fixture(scope='module')
 def cluster():
-    with Cluster(nodes=1, pods='process') as running:
+    with Cluster(nodes=1, pods='process', settings={'node': OFFLINE_NODE}) as running:
         yield running
 
 

@@ -8,12 +8,12 @@ import sys
 
 import pytest
 
-from scripts.lab.localcluster import OFFLINE, ROOT
+from scripts.lab.localcluster import OFFLINE, OFFLINE_NODE, ROOT
 from tests.support.kubeling.cluster.archives.saved.craft import EXAMPLE, Craft
 
 
 @pytest.mark.needs('userns')
-@pytest.mark.kubeling(from_file=EXAMPLE, pods='process', nodes=1)
+@pytest.mark.kubeling(from_file=EXAMPLE, pods='process', nodes=1, settings={'node': OFFLINE_NODE})
 async def test_process_pods_get_the_volumes_and_images_of_the_file(cluster):
     await cluster.kubectl('rollout', 'status', 'deployment/web')
     (volume,) = await cluster.list('persistentvolumes')
