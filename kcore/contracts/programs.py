@@ -8,6 +8,8 @@ from kcore.meta.objects import Obj, labels_of
 
 STAND_IN = 'catalogue://'
 """The beginning of a stand-in's image id, which a container's status shows."""
+STAND_INS_ANNOTATION = 'kubeling.dev/stand-ins'
+"""With the value `true`, this annotation of a Node puts the catalogue before its other image sources."""
 StandInFiles = Literal['own', 'machine']
 StandInWrites = Literal['layer', 'machine']
 MachinePrograms = Literal['allow', 'refuse']

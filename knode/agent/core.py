@@ -111,6 +111,7 @@ class AgentParts:
             machine=platform.machine,
             release=client.release,
         )
+        self._images.node = keeper.known_node
         self._gaps = GapRecorder(env, config.data_dir, traced=config.is_traced, collection=config.gap_collection)
         self._volumes = VolumeKeeper(config, client, keeper.add_metadata, self._gaps, platform.node_root)
         self._objects = ApiObjects(client)

@@ -53,9 +53,12 @@ def open_images(config: NodeConfig, env: Env, network: NodeNetwork | None = None
         ),
     )
     at_once = 1 if config.serialize_image_pulls else config.max_parallel_image_pulls
-    sources = config.image_sources
-    if config.refuse_stand_ins:
-        sources = tuple(source for source in sources if source != 'catalogue')
     return ImageStore(
-        env, config.data_dir / 'images', registry=registry, sources=sources, at_once=at_once, shared=shared
+        env,
+        config.data_dir / 'images',
+        registry=registry,
+        sources=config.image_sources,
+        at_once=at_once,
+        shared=shared,
+        refuses_stand_ins=config.refuse_stand_ins,
     )

@@ -1,7 +1,8 @@
 """Resolves `image:` on this node to a host program, a Python environment, an OCI image or a stand-in.
 
 An OCI image that is on the node always wins over a stand-in. If the registry is the first source, a stand-in runs only
-when the registry is unreachable or the kernel cannot run OCI images.
+when the registry is unreachable or the kernel cannot run OCI images. Without the catalogue among the sources none runs,
+until the Node gets `STAND_INS_ANNOTATION`.
 """
 
 from __future__ import annotations
@@ -10,12 +11,15 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, field, replace
 from functools import partial
+from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal
 
 import structlog
 
+from kcore.contracts.programs import STAND_INS_ANNOTATION
 from kcore.env import Env
+from kcore.meta.objects import Obj, annotations_of
 from kcore.tasks import start_detached
 from knode.images import catalogue
 from knode.images.arrivals import Arrivals
@@ -24,7 +28,7 @@ from knode.images.environments import ID_PREFIX, VENV_SCHEME, Capabilities, Envi
 from knode.images.reference import parse_reference
 from knode.images.registry.keyring import Keyring
 from knode.images.registry.progress import Progress
-from knode.node.errors import ImageError, InvalidImageName
+from knode.node.errors import ImageError, InvalidImageName, RegistryRefused
 from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
 
 if TYPE_CHECKING:
@@ -37,6 +41,11 @@ InUse = Callable[[], Collection[str] | None]
 """Returns the `Image.id`s that the node's pods use, or None while a restarted agent is still recovering its pods."""
 LISTED_MAX = 50
 """Most images listed in the node's status. This is the kubelet's default."""
+OFFER = (
+    'Use `kctl image load`, or let local programs stand in for well-known images: '
+    f'`kctl annotate nodes --all {STAND_INS_ANNOTATION}=true` (for a new cluster, --image-sources catalogue)'
+)
+"""Follows the error of a pull whose name the catalogue has."""
 
 
 async def _no_logins() -> Keyring:
@@ -110,6 +119,7 @@ class ImageStore:
         sources: tuple[Source, ...] = ('catalogue',),
         at_once: int = 1,
         shared: Path | None = None,
+        refuses_stand_ins: bool = False,
     ) -> None:
         """Open the images of a node.
 
@@ -118,8 +128,10 @@ class ImageStore:
         shared:   the directory that holds the images, if it is not `root`.
         """
         self._env = env
-        self._sources = sources
-        self._prefers_stand_ins = sources[:1] == ('catalogue',)
+        self._configured = sources
+        self._refuses_stand_ins = refuses_stand_ins
+        self.node: Callable[[], Obj | None] = lambda: None
+        """Returns the Node object; None while it is not known."""
         self.directory = shared or root
         self.environments = Environments(env, root, self.directory / 'environments')
         self.registry = registry
@@ -128,6 +140,19 @@ class ImageStore:
         self._pulls: dict[ImagePull, tuple[str, PullSecrets, bool, Capabilities]] = {}
         self._used: dict[str, float] = {}
         """Monotonic second of the last use, by `Image.id`."""
+
+    @property
+    def _sources(self) -> tuple[Source, ...]:
+        others: tuple[Source, ...] = ('registry',) if 'registry' in self._configured else ()
+        if self._refuses_stand_ins:
+            return others
+        node = self.node()
+        is_asked = node is not None and annotations_of(node).get(STAND_INS_ANNOTATION) == 'true'
+        return ('catalogue', *others) if is_asked else self._configured
+
+    @property
+    def _prefers_stand_ins(self) -> bool:
+        return self._sources[:1] == ('catalogue',)
 
     async def prepare(self, unfit: str = '') -> None:
         """Find out whether OCI images work. unfit: why a container cannot have its own root; empty if it can."""
@@ -178,7 +203,7 @@ class ImageStore:
         raise ImageError(f'image "{reference}" not found: this node asks no registry (--image-sources); {remedy}')
 
     def _offer(self, reference: str) -> str:
-        """A text that changes when an image of this name is loaded, or pushed to the cluster's image registry."""
+        """A text that changes when an image of this name is loaded or pushed, or when stand-ins are asked for."""
         try:
             hosted = (
                 self.registry.hosted(parse_reference(reference))
@@ -189,7 +214,7 @@ class ImageStore:
             image = self.find(reference, stand_in=False)
         except (ImageError, OSError):  # the pod's own attempt reports it
             return ''
-        return pushed + (image.id if image else '')
+        return pushed + (image.id if image else '') + ('catalogue' if self._prefers_stand_ins else '')
 
     async def verify(self, reference: str) -> str:
         """Check the image's files before `find`; see `RegistryImages.verify`. Raises ImageError, OSError."""
@@ -249,7 +274,7 @@ class ImageStore:
                 pull.began_s = pull.asked_s
                 image = await self.environments.build(pull.reference, capabilities)
             else:
-                image = await self._fetch(pull, secrets, may_stand_in and 'catalogue' in self._sources)
+                image = await self._fetch(pull, secrets, may_stand_in and not self._refuses_stand_ins)
         finally:
             pull.ended_s = self._env.clock.monotonic()
         self.touch(image.id)
@@ -263,7 +288,7 @@ class ImageStore:
             raise ImageError('this node asks no registry (--image-sources)')
         reference = parse_reference(pull.reference)
         stand_in = catalogue.stand_in(pull.reference) if may_stand_in else None
-        why = await self.registry.why_not(reference) if stand_in is not None else ''
+        why = await self.registry.why_not(reference) if stand_in is not None and 'catalogue' in self._sources else ''
         if stand_in is not None and why:
             log.warning('using a stand-in', image=pull.reference, why=why)
             pull.began_s = pull.asked_s
@@ -271,7 +296,13 @@ class ImageStore:
             return replace(stand_in, is_fallback=True)
         async with self._turns:
             pull.began_s = self._env.clock.monotonic()
-            return await self.registry.pull(reference, await secrets.read(), pull.progress)
+            try:
+                return await self.registry.pull(reference, await secrets.read(), pull.progress)
+            except ImageError as e:
+                is_unknown = isinstance(e, RegistryRefused) and e.status == HTTPStatus.NOT_FOUND
+                if stand_in is None or is_unknown:
+                    raise
+                raise ImageError(f'{e}. {OFFER}') from e
 
     def kept(self) -> list[ImageOnDisk]:
         images = [ImageOnDisk(f'{ID_PREFIX}{name}', size) for name, size in self.environments.built().items()]

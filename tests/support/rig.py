@@ -83,6 +83,7 @@ class VirtualNode:
             lambda: self.node,
             record_case=self.gaps.recorder.record_case,
         )
+        self.host.images.node = self.host.node
         self.host.release.set(gates)
         self._build_manager()
 

@@ -6,7 +6,7 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
-from kcore.contracts.programs import is_stand_in
+from kcore.contracts.programs import STAND_INS_ANNOTATION, is_stand_in
 from knode.images.catalogue import is_server
 from knode.images.layers.removal import remove_tree
 from knode.node.errors import RunError, os_text
@@ -34,7 +34,8 @@ class StandIn:
             return spec, ()
         notes = []
         if not image.is_fallback:  # the pull has warned of a fallback
-            text = f'This node runs a stand-in for image "{image.reference}": --image-sources begins with catalogue'
+            why = f'--image-sources begins with catalogue, or the node has the annotation {STAND_INS_ANNOTATION}'
+            text = f'This node runs a stand-in for image "{image.reference}": {why}'
             notes.append(Note('ImageStandIn', text, 'Normal'))
         if spec.root is not None or self._host.stand_in_writes == 'machine':
             return spec, notes

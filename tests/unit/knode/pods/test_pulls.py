@@ -8,9 +8,11 @@ import json
 
 import pytest
 
+from kcore.contracts.programs import STAND_INS_ANNOTATION
 from kcore.features.gates import gates_of
 from knode.images.catalogue import Image
-from knode.node.errors import RegistryRefused
+from knode.images.store import OFFER
+from knode.node.errors import RegistryRefused, RegistryUnreachable
 from tests.support.knode.gaps import assert_reported
 from tests.support.rig import VirtualNode
 
@@ -164,22 +166,22 @@ def test_a_refused_pull_backs_off_as_on_a_kubelet_whatever_pause_the_registry_wa
     node = make_node(FakeRegistry(1.0, RegistryRefused('no'), RegistryRefused('busy', status=429, retry_after_s=60)))
 
     async def script():
-        node.create('p', **pod('nginx'))
+        node.create('p', **pod('app'))
         await asyncio.sleep(100)
 
     node.run(script)
-    back_off = ['Back-off pulling image "nginx"', 'Error: ImagePullBackOff']
+    back_off = ['Back-off pulling image "app"', 'Error: ImagePullBackOff']
     assert said(node)[:12] == [
-        'Pulling image "nginx"',
-        'Failed to pull image "nginx": no',
+        'Pulling image "app"',
+        'Failed to pull image "app": no',
         'Error: ErrImagePull',
         *back_off,
-        'Pulling image "nginx"',
-        'Failed to pull image "nginx": busy',
+        'Pulling image "app"',
+        'Failed to pull image "app": busy',
         'Error: ErrImagePull',
         *back_off,
-        'Pulling image "nginx"',
-        'Successfully pulled image "nginx" in 1s (1s including waiting). Image size: 7 bytes.',
+        'Pulling image "app"',
+        'Successfully pulled image "app" in 1s (1s including waiting). Image size: 7 bytes.',
     ]
     first, second, third = (at for at, *_ in node.heard('p', 'Pulling'))
     assert (round(second - first), round(third - second)) == (11, 21)
@@ -212,6 +214,40 @@ def test_a_stand_in_runs_only_if_the_registry_is_unreachable_and_the_pod_gets_an
     node.run(script)
     assert said(node)[1] == ('This node runs a stand-in for image "nginx:1.27": registry docker.io cannot be reached')
     assert registry.pulls == ['docker.io/library/mine:1'], 'there is nothing that could stand in for it'
+
+
+@pytest.mark.parametrize('policy', ['IfNotPresent', 'Always'])
+@pytest.mark.parametrize('is_strict', [False, True])
+def test_a_pod_waits_for_its_image_until_the_node_is_asked_for_stand_ins(tmp_path, policy, is_strict):
+    registry = FakeRegistry(1.0, *[RegistryUnreachable('no route')] * 20)
+    registry.out_of_reach = 'no route'
+    node = VirtualNode(tmp_path, registry=registry, sources=('registry',), refuses_stand_ins=is_strict)
+
+    async def script():
+        node.create('p', **pod('python:2.7', imagePullPolicy=policy))
+        await asyncio.sleep(100)
+        assert waiting(node)['reason'] == 'ImagePullBackOff'
+        node.node['metadata']['annotations'] = {STAND_INS_ANNOTATION: 'true'}
+        await asyncio.sleep(1)
+        assert bool(waiting(node)) == is_strict
+
+    node.run(script)
+    offer = '' if is_strict else f'. {OFFER}'
+    assert said(node, 'p', 'Failed')[0] == f'Failed to pull image "python:2.7": no route{offer}'
+
+
+@pytest.mark.parametrize(
+    ('image', 'error'), [('mine:1', RegistryUnreachable('no')), ('nginx:typo', RegistryRefused('no', status=404))]
+)
+def test_no_stand_in_is_offered_for_a_name_that_the_catalogue_or_the_registry_lacks(make_node, image, error):
+    node = make_node(FakeRegistry(1.0, error), 'registry')
+
+    async def script():
+        node.create('p', **pod(image))
+        await asyncio.sleep(5)
+
+    node.run(script)
+    assert said(node, 'p', 'Failed')[0] == f'Failed to pull image "{image}": no'
 
 
 def test_where_the_catalogue_comes_first_only_unknown_names_are_pulled(make_node):
