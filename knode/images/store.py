@@ -232,13 +232,6 @@ class ImageStore:
         except InvalidImageName:
             return False
 
-    def lacks_pushed(self, reference: str) -> bool:
-        """Whether an image was pushed under this name to the cluster's own registry, and is not unpacked here."""
-        try:
-            return self.registry is not None and self.registry.lacks_pushed(parse_reference(reference))
-        except (InvalidImageName, OSError):  # `find` or the pull reports it
-            return False
-
     def is_pulled(self, reference: str, *, stand_in: bool = True) -> bool:
         """Whether `imagePullPolicy: Always` contacts a registry for this name."""
         if self.is_hosted(reference):

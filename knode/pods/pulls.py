@@ -151,10 +151,6 @@ class Pulls:
             if pull is not None:
                 return self._follow(key, pull, now, say)
             self.release(request.user)  # the container's image may have been changed during a pull
-            if self._host.images.lacks_pushed(reference):  # a push reaches every node, whatever the policy
-                if policy == 'Never' or (policy != 'Always' and await self._present(request)):
-                    self._host.record_pod_case(GapCase.PUSH_WITHOUT_PULL, self._state.pod)
-                return self._back_off(key, now, say) or self._start(request, now)
             found = await self._present(request)
             if found is not None:
                 self._say_present(reference, found, policy, say)

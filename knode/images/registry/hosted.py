@@ -119,10 +119,10 @@ class Hosted:
         """The digest of the registry's image of this name; empty if it has none. Raises OSError."""
         return self.files.digest(reference.repository, reference.target)
 
-    def has_other(self, reference: Reference, stored: StoredImage | None) -> bool:
+    def _has_other(self, reference: Reference, stored: StoredImage) -> bool:
         """Whether the registry has an image of this name that is not the node's `stored`. Raises OSError."""
         digest = self.pushed(reference)
-        return bool(digest) and (stored is None or f'{reference.name}@{digest}' not in stored.digests)
+        return bool(digest) and f'{reference.name}@{digest}' not in stored.digests
 
     async def install(
         self, installer: Installer, reference: Reference, architecture: str, progress: Progress
@@ -131,7 +131,7 @@ class Hosted:
         try:
             while True:
                 stored = await installer.install(await self._incoming(installer, reference, architecture), progress)
-                if not self.has_other(reference, stored):
+                if not self._has_other(reference, stored):
                     return stored
         except (ImageError, OSError) as e:
             why = os_text(e) if isinstance(e, OSError) else e

@@ -132,13 +132,6 @@ class RegistryImages:
         own = self.place.hosted or self.place.remote
         return own is not None and reference.host in own.hosts
 
-    def lacks_pushed(self, reference: Reference) -> bool:
-        """Whether the cluster's own registry has an image of this name that is not unpacked here. Raises OSError."""
-        hosted = self.hosted(reference)
-        return hosted is not None and hosted.has_other(
-            reference, self.records.find(reference) if self.find(reference) else None
-        )
-
     async def verify(self, reference: Reference) -> str:
         """Check the image's files, once in the life of the agent. Returns any damage, with its repair."""
         stored = self.records.find(reference)

@@ -11,7 +11,6 @@ from kcore.sim import World
 from knode.images.arrivals import Arrivals, ImageWaiter
 from knode.images.catalogue import Image
 from knode.node.errors import ImageError
-from tests.support.knode.gaps import assert_reported
 from tests.support.rig import VirtualNode
 
 NAME = 'localhost:5001/app:1'
@@ -27,7 +26,6 @@ class Images:
         self.image = None
         self.digest = ''
         self.pulls = 0
-        self._has_pushed = False
 
     def find(self, reference):
         return self.image
@@ -47,15 +45,11 @@ class Images:
     def pushed(self, reference):
         return self.digest
 
-    def lacks_pushed(self, reference):
-        return bool(self.digest) and not self._has_pushed
-
     async def pull(self, reference, keyring, progress):
         self.pulls += 1
         if not self.digest:
             raise ImageError('not found')
         self.load()
-        self._has_pushed = True
         return self.image
 
     def load(self):
@@ -92,10 +86,10 @@ def test_a_pod_starts_as_soon_as_its_image_has_arrived(tmp_path, way, policy, so
 
 
 @pytest.mark.parametrize(
-    ('policy', 'has_older', 'is_gap'),
-    [('IfNotPresent', True, True), ('Never', False, True), ('IfNotPresent', False, False), ('Always', True, False)],
+    ('policy', 'has_older', 'pulls'),
+    [('IfNotPresent', True, 0), ('Never', False, 0), ('IfNotPresent', False, 1), ('Always', True, 1)],
 )
-def test_a_push_that_a_kubelet_would_not_pull_is_a_gap(tmp_path, policy, has_older, is_gap):
+def test_a_pushed_image_is_pulled_only_as_the_policy_says(tmp_path, policy, has_older, pulls):
     images = Images(has_registry=True)
     node = VirtualNode(tmp_path, registry=images, sources=('catalogue',))
     if has_older:
@@ -107,8 +101,8 @@ def test_a_push_that_a_kubelet_would_not_pull_is_a_gap(tmp_path, policy, has_old
         await asyncio.sleep(5)
 
     node.run(script)
-    assert images.pulls == 1
-    assert_reported(node.gaps, 'It got a pushed image' if is_gap else '')
+    assert images.pulls == pulls
+    assert bool(node.heard('p', 'Started')) == (policy != 'Never')
 
 
 def test_an_idle_cluster_in_virtual_time_does_not_poll_for_images():

@@ -49,9 +49,6 @@ class FakeRegistry:
     def hosted(self, reference):
         return None
 
-    def lacks_pushed(self, reference):
-        return False
-
     async def why_not(self, reference):
         return self.out_of_reach
 

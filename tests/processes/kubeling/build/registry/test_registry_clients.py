@@ -32,15 +32,14 @@ async def word_of(store, reference):
 
 
 @pytest.mark.needs('userns')
-async def test_a_node_notices_each_push_also_one_during_its_pull(served, monkeypatch):
+async def test_a_node_pulls_the_latest_push_also_one_during_its_pull(served, monkeypatch):
     store = node(served)
     name = f'localhost:{served.port}/app'
     install = Installer.install
-    assert (store.lacks_pushed(name), store.find(name)) == (False, None)
+    assert store.find(name) is None
     with pytest.raises(ImageError, match="not found in the cluster's registry"):
         await word_of(store, name)
     first = await served.image('app', 'latest', 'one')
-    assert store.lacks_pushed(name)
 
     async def overtaken(*arguments):
         monkeypatch.setattr(Installer, 'install', install)
@@ -49,9 +48,8 @@ async def test_a_node_notices_each_push_also_one_during_its_pull(served, monkeyp
 
     monkeypatch.setattr(Installer, 'install', overtaken)
     assert await word_of(store, name) == 'two'
-    assert not store.lacks_pushed(name)
     await served.image('app', 'latest', 'one')
-    assert store.lacks_pushed(name)
+    assert await word_of(store, name) == 'one'
     assert await word_of(node(served, 'later'), f'127.0.0.1:{served.port}/app@{first["digest"]}') == 'one'
     assert not any(map(store.is_hosted, (f'localhost:{served.port + 1}/app', 'app', 'host:/bin/sh')))
 
