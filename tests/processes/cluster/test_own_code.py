@@ -46,7 +46,8 @@ def test_the_page_works_and_a_push_reaches_the_next_pod_of_a_tenant_also_on_a_la
     [tilts_command] = re.findall(r"'(kctl image build .*?)'", blocks(PAGE, 'starlark')[0])
     typed(f'echo again > name.txt; export EXPECTED_REF={host}/app; {tilts_command}')
     cluster.kubectl('label', 'namespace', 'default', 'pod-security.kubernetes.io/enforce=baseline')
-    assert output('changed', 'IfNotPresent', 'node-1') == 'Hello, again\n'
+    assert output('kept', 'IfNotPresent', 'node-1') == 'Hello, registry\n'
+    assert output('changed', 'Always', 'node-1') == 'Hello, again\n'
     cluster.down()
     cluster.up('--nodes=2')
-    assert output('later', 'Never', 'node-2') == 'Hello, again\n'
+    assert output('later', 'IfNotPresent', 'node-2') == 'Hello, again\n'
