@@ -27,7 +27,7 @@ def open_images(config: NodeConfig, env: Env, network: NodeNetwork | None = None
         folder=config.data_dir / FOLDER,
         address_of=partial(address_of, env.disk, config.registry_names),
     )
-    docker_config = user_directory()
+    docker_config = user_directory() if config.user_logins else None
     hosted = None
     remote = None
     if config.registry_agent:

@@ -200,7 +200,10 @@ class NodeConfig(Config):
         None, description='A directory with a file for each registry of this machine: its name, holding its address.'
     )
     registry_login_file: Path | None = Field(
-        None, description="Registry credentials in the form of Docker's config.json, tried before those of the user."
+        None, description="Registry credentials in the form of Docker's config.json, for the pulls of all pods."
+    )
+    user_logins: bool = Field(
+        default=False, description="Also pull with the logins of the agent's user in Docker and Podman."
     )
     registry_agent: str = Field(
         '', description="HOST:PORT of the agent on the machine of the cluster's own registry, if that is another."

@@ -248,8 +248,6 @@ class Pulls:
             image = pull.task.result()
         except ImageError as e:
             return self._fail(key, e, now, say)
-        if pull.progress.needed_user_login:
-            self._host.record_pod_case(GapCase.USER_LOGIN, self._state.pod)
         if pull.notice:
             say('Warning', 'ImageStandIn', f'This node runs a stand-in for image "{key[1]}": {pull.notice}')
         self._host.metrics.image_pulled(waited, image.size_bytes)

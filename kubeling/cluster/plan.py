@@ -96,6 +96,8 @@ def node_flags(layout: Layout) -> dict[str, str]:
     flags = {name: ','.join(items) for name, items in lists.items() if items}
     flags |= {'sandbox': settings.sandbox, 'stand-in-writes': settings.stand_in_writes}
     flags['stand-in-files'] = settings.stand_in_files
+    if settings.user_logins:
+        flags['user-logins'] = ''
     flags |= _domain_flag(settings)
     if settings.is_private:
         flags |= {'pod-network': PRIVATE, 'cluster-cidr': settings.pod_range, 'service-cidr': settings.service_range}

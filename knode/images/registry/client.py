@@ -104,11 +104,6 @@ class Repository:
         self.marks: tuple[str, ...] = ()
         """The `Login.marks` of all logins that the requests have needed so far."""
 
-    @property
-    def used_login_file(self) -> str:
-        """The file of the machine's login that the registry has accepted; empty if none was sent."""
-        return '' if self.refused_login else self._user_login_file
-
     async def request(
         self, method: str, path: str | URL, headers: Mapping[str, str], body: Callable[[], object] = lambda: None
     ) -> aiohttp.ClientResponse:

@@ -55,17 +55,18 @@ def helper_of(config: Obj, host: str) -> str:
     return f'docker-credential-{name}' if name else ''
 
 
-async def docker_logins(env: Env, directory: Path, hosts: Sequence[str], first: Path | None = None) -> Keyring:
+async def docker_logins(env: Env, directory: Path | None, hosts: Sequence[str], first: Path | None = None) -> Keyring:
     """The stored logins for these hosts: Docker's, in its variable and in `directory`, then those of Podman.
 
-    first: a further file, whose logins come before these.
+    first: a further file, whose logins come before these. Without `directory` there are no others.
     A broken file or helper is skipped, since public images need none. The keyring and the log name it.
     """
-    of_docker = directory / 'config.json'
     sources = [(str(first), await _of_file(env, first, hosts))] if first else []
-    sources.append((VARIABLE, _for_whole_hosts(_of_variable())))
-    sources.append((str(of_docker), _for_whole_hosts(await _of_file(env, of_docker, hosts))))
-    sources += [(str(file), await _of_file(env, file, hosts)) for file in _podman_files()]
+    if directory is not None:
+        of_docker = directory / 'config.json'
+        sources.append((VARIABLE, _for_whole_hosts(_of_variable())))
+        sources.append((str(of_docker), _for_whole_hosts(await _of_file(env, of_docker, hosts))))
+        sources += [(str(file), await _of_file(env, file, hosts)) for file in _podman_files()]
     entries = []
     skipped: tuple[str, ...] = ()
     for source, found in sources:

@@ -45,8 +45,8 @@ class ImageSettings:
     node: str
     architecture: str
     hosts: Hosts
-    docker_config: Path
-    """Directory of Docker's config.json."""
+    docker_config: Path | None
+    """Directory of Docker's config.json; None if the node uses no logins of its user."""
     network: NodeNetwork | None = None
     """The node's own network in a private cluster."""
     hosted: Hosted | None = None
@@ -155,7 +155,7 @@ class RegistryImages:
         hosts = [endpoint.host for endpoint in place.hosts.endpoints(reference.host)]
         keyring += await docker_logins(self._env, place.docker_config, hosts, place.login_file)
         web = RegistrySession(self._env, place.hosts, self._session())
-        puller = Puller(web, installer, place.architecture, place.login_file)
+        puller = Puller(web, installer, place.architecture)
         return _image(installer.store, reference, await puller.pull(reference, keyring, progress))
 
     async def why_not(self, reference: Reference) -> str:

@@ -17,8 +17,6 @@ class Progress:
     unpacked: int = 0
     unused_logins: list[str] = field(default_factory=list)
     """A sentence for each login that the pull has gone without."""
-    needed_user_login: bool = False
-    """Whether the registry gave the image only because of a login of the machine's user."""
 
     def add(self, count: int) -> None:
         self.done += count

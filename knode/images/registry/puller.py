@@ -24,8 +24,6 @@ from knode.node.errors import ImageError, RegistryRefused, RegistryUnreachable
 
 DOWNLOADS_MAX = 3
 """Concurrent layer downloads per image, as in Docker."""
-_HIDDEN = frozenset((401, 403, 404))
-"""The statuses with which registries keep a private image from a client without a login."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,8 +34,6 @@ class Puller:
     installer: Installer
     architecture: str
     """The processor architecture by Go's name: amd64, arm64."""
-    node_login_file: Path | None = None
-    """The node's own logins, such as a node of Kubernetes can have too."""
 
     async def pull(self, reference: Reference, keyring: Keyring, progress: Progress) -> StoredImage:
         """Pull an image. Raises ImageError with containerd's wording."""
@@ -62,7 +58,6 @@ class Puller:
             try:
                 unchanged = await self._unchanged(repository, reference)
                 if unchanged:
-                    progress.needed_user_login = await self._needs_user_login(repository, reference)
                     return unchanged
                 resolved = await resolve(repository, reference, self.architecture)
             except RegistryUnreachable as e:
@@ -72,12 +67,9 @@ class Puller:
                 refused = e.within(f'{prefix}{reference}: ')
             else:
                 try:
-                    image = await self._download(repository, reference, resolved, progress)
+                    return await self._download(repository, reference, resolved, progress)
                 except (RegistryRefused, RegistryUnreachable) as e:
                     broken = e
-                else:
-                    progress.needed_user_login = await self._needs_user_login(repository, reference)
-                    return image
             finally:
                 if repository.refused_login:
                     progress.unused_logins.append(repository.refused_login)
@@ -87,25 +79,6 @@ class Puller:
         for endpoint in self.web.hosts.endpoints(reference.host):
             logins: Sequence[Login | None] = keyring.logins(f'{endpoint.host}/{reference.repository}') or (None,)
             yield from (Repository(self.web, endpoint, reference.repository, login, keyring) for login in logins)
-
-    async def _needs_user_login(self, repository: Repository, reference: Reference) -> bool:
-        """Whether the pull has used a login of the machine's user, and the registry refuses the image without one.
-
-        Docker Hub and others ask for a token for public images too, so only a request without the login can tell.
-        A mirror's login does not count, since a node without that mirror does not need it.
-        """
-        endpoint = repository.endpoint
-        if endpoint.stands_for or repository.used_login_file in {'', str(self.node_login_file)}:
-            return False
-        anonymous = Repository(self.web, endpoint, reference.repository, None, Keyring())
-        try:
-            answer = await anonymous.request('HEAD', f'manifests/{reference.target}', {'Accept': manifests.ACCEPTED})
-        except RegistryRefused as e:
-            return e.status in _HIDDEN
-        except RegistryUnreachable:  # the pull has succeeded all the same
-            return False
-        answer.release()
-        return False
 
     async def _unchanged(self, repository: Repository, reference: Reference) -> StoredImage | None:
         """The node's image, if the name still refers to it."""

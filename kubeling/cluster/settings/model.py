@@ -357,6 +357,13 @@ class ClusterSettings(_KindSettings):
         metavar=values.INSECURE_FORM,
         parse_all=values.insecure_registries,
     )
+    user_logins: bool = setting(
+        False,
+        "Let every pod's pulls use your own logins of Docker and Podman. A new cluster does not.",
+        commands=_IMAGES,
+        user_default=True,
+        earlier=True,
+    )
     registry: bool = setting(
         False,
         'Serve a registry on localhost for your own images. A new cluster does not.',

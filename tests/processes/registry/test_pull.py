@@ -6,7 +6,6 @@ import asyncio
 import json
 import os
 import time
-from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
@@ -122,28 +121,6 @@ async def test_a_private_registry_wants_the_right_password(node, served, kind):
             await node.pull(f'{served.address}/app:1', wrong)
     both = ring(served, password='old') + ring(served)
     assert await node.pull(f'{served.address}/app:1', both)
-
-
-@pytest.mark.parametrize(
-    ('auth', 'is_private', 'file', 'is_needed'),
-    [
-        ('basic', True, '/user.json', True),
-        ('token', True, '/user.json', True),
-        ('token', False, '/user.json', False),
-        ('token', True, '/node.json', False),
-        ('token', True, '', False),
-    ],
-)
-async def test_a_pull_tells_whether_it_needed_the_login_of_the_user(node, served, *, auth, is_private, file, is_needed):
-    served.content.image('app', '1', FILES)
-    served.manners.auth = auth
-    served.manners.login = ('u', 'p') if is_private else ('', '')
-    node.puller = replace(node.puller, node_login_file=Path('/node.json'))
-    keyring = Keyring(((served.address, Login('u', 'p', file=file)),))
-    for _ in ('downloaded', 'unchanged'):
-        progress = Progress()
-        await node.pull(f'{served.address}/app:1', keyring, progress)
-        assert progress.needed_user_login == is_needed
 
 
 async def test_public_images_of_a_registry_with_tokens_need_no_login(node, served):

@@ -331,3 +331,15 @@ async def test_the_authority_and_the_client_certificate_come_from_certs_d(serve,
         await connect(registry, VALID).document('manifests/1')
     write(folder / 'second.crt', authority.file.read_bytes())
     assert await connect(registry, VALID).document('manifests/1') == b'https'
+
+
+async def test_without_the_users_directory_only_the_nodes_own_file_counts(tmp_path, monkeypatch):
+    def config(user):
+        return json.dumps({'auths': {'r.test': {'username': user, 'password': 'p'}}})
+
+    monkeypatch.setenv('DOCKER_AUTH_CONFIG', config('variable'))
+    monkeypatch.setenv('REGISTRY_AUTH_FILE', str(tmp_path / 'podman.json'))
+    for user in ('podman', 'node'):
+        (tmp_path / f'{user}.json').write_text(config(user))
+    keyring = await docker_logins(Env.real(), None, ['r.test'], tmp_path / 'node.json')
+    assert [login.username for login in keyring.logins('r.test/app')] == ['node']

@@ -13,7 +13,7 @@ from kubeling.cluster.errors import ClusterError
 
 _REGISTRIES = 'for registries, see --registry, --registry-mirror and --insecure-registry'
 AUTHORITIES = "pulls trust this machine's certificate authorities, or those in SSL_CERT_FILE and SSL_CERT_DIR"
-_LOGINS = 'pulls take their credentials from your ~/.docker/config.json and from imagePullSecrets'
+_LOGINS = 'pulls take their credentials from imagePullSecrets, and with --user-logins from your ~/.docker/config.json'
 _KUBELET = 'the nodes take their settings from a patch of KubeletConfiguration'
 _NETWORK = 'nodes have their own network, and run no CNI plugin'
 FOR_KINDS_PROGRAMS = {

@@ -32,7 +32,6 @@ class FakeRegistry:
         self.here = {}
         self.pulls = []
         self.rings = []
-        self.needs_user_login = False
 
     def find(self, reference):
         return self.here.get(str(reference))
@@ -56,7 +55,6 @@ class FakeRegistry:
         self.pulls.append(str(reference))
         self.rings.append(keyring)
         progress.unused_logins += keyring.skipped
-        progress.needed_user_login = self.needs_user_login
         progress.total = 100_000_000
         progress.layers = 4
         for _ in range(10):
@@ -413,18 +411,3 @@ def test_a_loaded_image_that_a_kubelet_would_pull_gets_a_warning(make_node, imag
     assert node.heard('p', 'Started')
     assert len(node.heard('p', 'PullSkipped')) == warnings
     assert_reported(node.gaps, 'under the pull policy Always' if warnings else '')
-
-
-@pytest.mark.parametrize('words', ["the registry login of this machine's user", ''])
-def test_a_pull_that_needs_the_login_of_the_machines_user_is_a_gap(make_node, words):
-    registry = FakeRegistry()
-    registry.needs_user_login = bool(words)
-    node = make_node(registry)
-
-    async def script():
-        node.create('p', **pod())
-        await asyncio.sleep(10)
-
-    node.run(script)
-    assert node.heard('p', 'Started')
-    assert_reported(node.gaps, words)

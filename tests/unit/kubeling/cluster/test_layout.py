@@ -14,14 +14,16 @@ import pytest
 from kcontrol.config import ControlConfig
 from kcore.env import Env
 from kcore.statefile import read_state
+from knode.images.settings import open_images
 from knode.network.proxy.gate import may_reach
+from knode.node.config import NodeConfig
 from kubeling.cluster.archives.saved.index import read_settings
 from kubeling.cluster.directory import claims
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.ports import choose
 from kubeling.cluster.lifecycle.preparation import check_ports, layout_for
 from kubeling.cluster.machines.lone_node import image_sources
-from kubeling.cluster.plan import ClusterPlan, node_flags
+from kubeling.cluster.plan import ClusterPlan, arguments, node_flags
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import ADDRESSES, PORTS, Layout
 from kubeling.cluster.settings.model import SETTINGS, ClusterSettings
@@ -152,6 +154,20 @@ def test_an_older_cluster_has_stand_ins_only_if_it_has_named_them(
     for settings in (start(tmp_path).settings, read_settings(written)):
         assert (settings.image_sources, settings.stand_in_files) == (sources, 'own')
     assert start(tmp_path / 'new').settings.image_sources == ('registry',)
+
+
+def test_only_an_older_cluster_pulls_with_the_users_logins_unasked(tmp_path: Path) -> None:
+    def has_logins(layout: Layout) -> bool:
+        flags = {'name': 'n', 'kubeconfig': 'unused', 'data-dir': str(tmp_path / 'n'), **node_flags(layout.settings)}
+        images = open_images(NodeConfig.load(arguments(flags), prog='node'), ENV).registry
+        assert images is not None
+        return images.place.docker_config is not None
+
+    assert not has_logins(start(tmp_path / 'new'))
+    assert has_logins(start(tmp_path / 'new', user_logins=True))
+    (tmp_path / 'cluster.json').write_text('{"stores": 3}')
+    assert has_logins(start(tmp_path))
+    assert not has_logins(start(tmp_path, user_logins=False))
 
 
 def test_mirrors_and_plain_registries_are_kept_until_they_are_cleared(tmp_path: Path) -> None:
@@ -302,7 +318,7 @@ def test_every_version_of_the_cluster_file_opens(tmp_path: Path) -> None:
         | {'node_mounts': ('node-1=/c:/d',), 'registry_logins': '{}'},
         {'stand_in_writes': 'machine'},
         {'pace': 'kubernetes'},
-        {'stand_in_files': 'machine'},
+        {'stand_in_files': 'machine', 'user_logins': False},
     ):
         written |= added
         read = asdict(Layout.parse(tmp_path, json.dumps(written).encode()))
