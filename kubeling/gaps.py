@@ -39,7 +39,7 @@ EXPLANATIONS: Mapping[Gap, Explanation] = {
         'Use `kctl cluster run --pods process` or the fixture `local_cluster`; on a Mac, inside a Linux container.',
     ),
     Gap.STAND_INS: Explanation(
-        'a stand-in ran in place of the image', 'Let the nodes reach the registry, or use `kctl image load`.'
+        'a stand-in ran in place of the image', 'Use --image-sources registry, or `kctl image load`.'
     ),
     Gap.FILE_PERMISSIONS: Explanation(
         'the owners and modes of files were not enforced',
