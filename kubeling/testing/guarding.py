@@ -26,7 +26,7 @@ from kubeling.guard import children
 from kubeling.guard.connections import Guard, GuardHooks, environment_as_text, wrap
 from kubeling.guard.discovery import find_own_cluster, merged, servers_in, without_servers
 from kubeling.guard.own import ALLOW_VARIABLE, OwnCluster
-from kubeling.testing import sockets
+from kubeling.testing import other_programs, sockets
 from kubeling.testing.beside import fail_operator, with_advice
 from kubeling.testing.errors import OwnClusterRefused, own_cluster_message, users_line
 from kubeling.testing.folders import test_folder
@@ -79,7 +79,8 @@ def guarded(kubeconfig: Path | None = None, *, earlier: Mapping[str, str] | None
         _state.blocks.append(block)
         _update()
     try:
-        yield
+        with other_programs.refused():
+            yield
     finally:
         with _state.lock:
             _state.blocks.remove(block)
@@ -285,13 +286,14 @@ def raise_refusals(failure: BaseException | None = None) -> None:
     failure:  an error that is on its way. A refusal is its likely cause, and so takes its place.
     """
     __tracebackhide__ = True
-    if _state.folder is None or not isinstance(failure, Exception | None):
+    if not isinstance(failure, Exception | None):
         return
     with _state.lock:
         attempts = [*_state.refusals, *_take_refusals_of_children()]
         _state.refusals.clear()
     if attempts and not isinstance(failure, OwnClusterRefused):
         raise OwnClusterRefused(own_cluster_message(attempts)) from failure
+    other_programs.raise_refusals(failure)
 
 
 def take_late_refusals() -> list[str]:
