@@ -10,8 +10,8 @@ import struct
 import zlib
 from collections.abc import Mapping
 
-from kapi.server.streamed import Streamed
 from kcore.env import Env
+from kcore.network.streamed import Streamed
 
 STORED_BYTES_MAX = 16 * 1024
 """A write up to this size, such as the event of one object, is sent without compression."""

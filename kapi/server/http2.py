@@ -15,13 +15,13 @@ from aiohttp import web
 
 from kapi.flow.turns import FlowReadLimiter
 from kapi.server.connection import Connection, Serve
-from kapi.server.streamed import Streamed
 from kcore import tasks
 from kcore.network.http2.fields import Head
 from kcore.network.http2.frames import Code, StreamViolation
 from kcore.network.http2.server import ServerConnection
 from kcore.network.http2.streams import STREAMS_MAX, Stream
 from kcore.network.served_request import HttpRequest, StreamRequest
+from kcore.network.streamed import Streamed
 
 log = structlog.get_logger('kapi.listener')
 

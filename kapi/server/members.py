@@ -14,7 +14,7 @@ from aiohttp import web
 
 from kapi.server import audit, websockets
 from kapi.server.context import Context, Reply
-from kapi.server.streamed import Streamed
+from kcore.network.streamed import Streamed
 
 PATH = '/debug/store'
 WATCH_PATH = '/debug/store/watch'

@@ -4,21 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping
 
 import aiohttp
 from aiohttp import web
 from multidict import CIMultiDict, MultiMapping
 
-from kapi.server import audit, browsers
+from kapi.server import audit, browsers, sniffing
 from kapi.server.context import Context
-from kapi.server.streamed import Streamed
 from kapi.server.websockets import Sink
 from kcore.network.http import read_after_break
 from kcore.network.served_request import HttpRequest
+from kcore.network.streamed import Relayed
 
 CLIENT_CHECK_S = 1.0
 """How often a silent stream checks that its client is still connected."""
+SNIFF_WAIT_S = 0.2
+"""How long the headers of a response without a media type wait for its first bytes; upstream's flush interval."""
 HOP_BY_HOP = frozenset(
     (
         'connection', 'keep-alive', 'proxy-authenticate', 'proxy-authorization', 'te', 'trailer', 'transfer-encoding',
@@ -36,23 +37,25 @@ def end_to_end(headers: MultiMapping[str]) -> CIMultiDict[str]:
     )
 
 
-def forwarded(raw: HttpRequest, host: str, path: str) -> CIMultiDict[str]:
-    """The headers of a proxied request, which also say where it came from and what it asked for."""
+def forwarded(raw: HttpRequest) -> CIMultiDict[str]:
+    """The headers of a proxied request, which also say where it came from."""
     headers = end_to_end(raw.headers)
-    headers['X-Forwarded-Host'] = host
-    headers['X-Forwarded-Proto'] = raw.scheme
-    headers['X-Forwarded-Uri'] = path
     if raw.remote:
         headers['X-Forwarded-For'] = ', '.join((*headers.getall('X-Forwarded-For', ()), raw.remote))
     return headers
 
 
 async def pass_back(
-    ctx: Context, answer: aiohttp.ClientResponse, more: Mapping[str, str] | None = None, *, begun: bytes = b''
+    ctx: Context, answer: aiohttp.ClientResponse, headers: CIMultiDict[str], *, begun: bytes = b''
 ) -> web.StreamResponse:
-    """Stream another server's answer to our client, with `more` headers. `begun`: what was read of its body."""
-    response = Streamed(status=answer.status, reason=answer.reason, headers=end_to_end(answer.headers))
-    browsers.confine(ctx.raw, response.headers).update(more or {})
+    """Stream another server's answer to our client, with these headers. `begun`: what was read of its body."""
+    response = Relayed(status=answer.status, reason=answer.reason, headers=browsers.confine(ctx.raw, headers))
+    if 'Content-Type' not in headers and 'Content-Encoding' not in headers:
+        with contextlib.suppress(TimeoutError, aiohttp.ClientPayloadError):  # `pour` meets the break again
+            async with asyncio.timeout(SNIFF_WAIT_S):
+                begun = begun or await answer.content.readany()
+        if begun:
+            response.headers['Content-Type'] = sniffing.media_type(begun)
     response.content_length = answer.content_length
     await pour(ctx, answer, response, begun=begun)
     return response

@@ -24,13 +24,13 @@ from kapi.server import websockets
 from kapi.server.connection import Connection, WireResponse
 from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML, Form, Protobuf, error_form, negotiate
-from kapi.server.streamed import Streamed
 from kapi.storage.base import FutureRevision
 from kapi.storage.entries import CacheEntry
 from kcore import goyaml
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 from kcore.network.served_request import StreamRequest, http_date
+from kcore.network.streamed import Streamed
 
 INTERACTIVE_AGENTS = ('curl', 'Wget', 'Mozilla/5.0')
 """The User-Agents that get indented JSON, as upstream."""

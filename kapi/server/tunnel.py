@@ -68,7 +68,9 @@ async def _pass_on(
 ) -> web.StreamResponse:
     assert isinstance(ctx.raw, web.BaseRequest), 'HTTP/2 refuses the header Upgrade'
     host = join_address(address.host, address.port)
-    sent = [('Host', host), *headers]
+    sent = list(headers)
+    if not any(name == 'Host' for name, _ in sent):
+        sent.insert(0, ('Host', host))
     if ctx.raw.method == 'POST':
         sent.append(('Content-Length', '0'))
     try:

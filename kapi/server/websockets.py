@@ -15,9 +15,9 @@ from aiohttp import web
 
 from kapi.authn.bearer import WEBSOCKET_PREFIX
 from kapi.errors import BadRequest
-from kapi.server.streamed import Streamed
 from kcore import tasks
 from kcore.network.served_request import HttpRequest
+from kcore.network.streamed import Streamed
 
 BASE64 = 'base64.binary.k8s.io'
 STREAM_PROTOCOLS = ('', 'binary.k8s.io', BASE64)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cache, partial
@@ -51,6 +52,9 @@ VERBATIM_OPTIONS: Mapping[str, Any] = {
     'skip_auto_headers': ('Accept', 'Accept-Encoding', 'Content-Type', 'User-Agent'),
 }
 """Options of a request that sends only the given headers and leaves the answer's body as it is."""
+
+_HEAD_END = re.compile(rb'(?:\A|\n)\r?\n')
+"""An empty line, which may have begun in the data before."""
 
 T = TypeVar('T')
 ProxyFor = Callable[[URL], Awaitable[str]]
@@ -192,8 +196,9 @@ class _Request(aiohttp.ClientRequest):
 
 
 class _Handler(ResponseHandler):
-    """aiohttp's protocol, with three rules of Go's client.
+    """aiohttp's protocol, with four rules of Go's client.
 
+    - Bytes after a complete answer, such as a body after the answer to a HEAD, only end the connection.
     - The connection ends when the head of an answer grows past HEAD_BYTES_MAX.
     - An answer counts although the upload has failed.
     - A reset does not complete a body that has no length.
@@ -223,6 +228,16 @@ class _Handler(ResponseHandler):
         super().feed_data(data, size)
 
     def data_received(self, data: bytes) -> None:
+        # A head is parsed apart from what follows. At an error, the parser drops all that it has found in the call.
+        start = 0
+        while self._head_bytes is not None and (end := _HEAD_END.search(data, start)) and end.end() < len(data):
+            self._parse(data[start : end.end()])
+            if self.exception() is not None:
+                return
+            start = end.end()
+        self._parse(data[start:])
+
+    def _parse(self, data: bytes) -> None:
         super().data_received(data)
         if self._head_bytes is not None:
             self._head_bytes += len(data)

@@ -150,8 +150,8 @@ class StreamRequest:
         self.begin(response.status, response.headers)
         self.end(body)
 
-    def begin(self, status: int, given: Mapping[str, str]) -> None:
-        """Send the response's headers.
+    def begin(self, status: int, given: Mapping[str, str], *, adds_type: bool = True) -> None:
+        """Send the response's headers. adds_type: a body without a media type is declared as binary data.
 
         Raises ConnectionResetError, and like aiohttp ValueError for a value that would split a header.
         """
@@ -162,7 +162,7 @@ class StreamRequest:
         headers.setdefault('Date', http_date())
         if status in _WITHOUT_BODY:
             headers.popall('Content-Length', None)
-        if self._sends_body and headers.get('Content-Length') != '0':
+        if adds_type and self._sends_body and headers.get('Content-Length') != '0':
             headers.setdefault('Content-Type', 'application/octet-stream')  # or a browser would guess the type
         fields = [(b':status', b'%d' % status)]
         for name, value in headers.items():

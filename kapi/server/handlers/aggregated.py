@@ -54,7 +54,10 @@ async def proxy(ctx: Context, remote: AggregatedApi) -> web.StreamResponse:
     target = _as_authorized(raw.rel_url.raw_path_qs)
     try:
         host = urlsplit(transport.url(remote.backend, '')).netloc
-        headers = forwarded_headers(forwarded(raw, host, raw.rel_url.raw_path), ctx.user)
+        headers = forwarded_headers(forwarded(raw), ctx.user)
+        headers['X-Forwarded-Host'] = host
+        headers['X-Forwarded-Proto'] = raw.scheme
+        headers['X-Forwarded-Uri'] = raw.rel_url.raw_path
         headers['Audit-Id'] = ctx.audit_id
         send_continue(raw)
         body = raw.content if raw.can_read_body else None
@@ -66,7 +69,9 @@ async def proxy(ctx: Context, remote: AggregatedApi) -> web.StreamResponse:
             if 300 <= answer.status < 400 and answer.headers.get('Location'):
                 # The client would follow it, and show its credentials there.
                 return web.Response(status=502, text=REDIRECTED, headers={'Audit-Id': ctx.audit_id})
-            return await pass_back(ctx, answer, {'Audit-Id': ctx.audit_id})
+            passed = end_to_end(answer.headers)
+            passed['Audit-Id'] = ctx.audit_id
+            return await pass_back(ctx, answer, passed)
     except (EndpointUnknown, ssl.SSLError, aiohttp.ClientConnectionError, OSError) as e:
         log.warning('an aggregated server was not reached', apiservice=remote.name, err=str(e))
         return _unavailable(ctx, f'error trying to reach service: {e}')

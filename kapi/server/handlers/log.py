@@ -14,10 +14,10 @@ from kapi.server.context import Context, Reply
 from kapi.server.kubelet import url_of
 from kapi.server.relay import pour
 from kapi.server.respond import choose_form
-from kapi.server.streamed import Streamed
 from kapi.server.websockets import Chunks, Messages, Sink
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.network import http
+from kcore.network.streamed import Streamed
 
 PASSED = ('follow', 'tailLines', 'previous', 'timestamps', 'sinceSeconds', 'sinceTime', 'limitBytes')
 ERROR_TEXT_BYTES_MAX = 64 * 1024

@@ -1,7 +1,8 @@
 """`pods/proxy`, `services/proxy`, `nodes/proxy`: an HTTP request passed on to what runs behind the object.
 
-The name may say scheme and port: `https:web:8443`. Credentials of the client stay here. After an upgrade to
-WebSocket or SPDY only bytes pass. Redirects and links are rewritten by `kapi/server/links.py`.
+The name may say scheme and port: `https:web:8443`. Only a Service's port can be given by its name.
+Credentials of the client stay here. After an upgrade to WebSocket or SPDY only bytes pass.
+Redirects and links are rewritten by `kapi/server/links.py`.
 In a namespace that enforces a Pod Security level, only pods are reached: through their node agents, or at the address
 that upstream's kubelet has reported.
 Elsewhere the agents reach private addresses, and those ports of pods that the machine does not serve.
@@ -12,11 +13,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import posixpath
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Literal
-from urllib.parse import quote, unquote
+from urllib.parse import quote, unquote, unquote_to_bytes
 
 import aiohttp
 from aiohttp import web
@@ -42,6 +44,9 @@ from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.network.http import VERBATIM_OPTIONS, failure_text, session
 from kcore.network.served_request import send_continue
 from kcore.network.trust import foreign_client
+
+CORS_HEADERS = tuple(f'Access-Control-Allow-{word}' for word in ('Credentials', 'Headers', 'Methods', 'Origin'))
+"""These are dropped from a response, because they would speak for the API server's origin."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +76,14 @@ def split(text: str) -> Named:
     if len(parts) == 3 and parts[0] in {'http', 'https', ''} and parts[1]:
         return Named(parts[1], parts[0] or 'http', parts[2])
     raise BadRequest(f'invalid proxy target "{text}": want [scheme:]name[:port]')
+
+
+def _port_number(ctx: Context, port: str) -> int:
+    """The port in the name of a pod or node. Raises BadRequest; upstream drops the connection if it is no number."""
+    if not (port.isascii() and port.isdecimal() and len(port) <= 6 and 0 < int(port) < 65536):
+        what = ctx.info.plural.removesuffix('s')
+        raise BadRequest(f'invalid {what} request "{ctx.info.name}": the port of a {what} must be given as a number')
+    return int(port)
 
 
 def _reachable(address: str) -> str:
@@ -121,13 +134,10 @@ async def _pod(ctx: Context, kind: Kind, named: Named) -> Target:
     if not address:
         raise BadRequest(f'pod {named.name} has no address yet')
     ports = [p for c in pod['spec'].get('containers') or () for p in c.get('ports') or ()]
-    port = named.port or (str(ports[0]['containerPort']) if ports else '80')
-    if not port.isdecimal():
-        port = next((str(p['containerPort']) for p in ports if p.get('name') == port), '')
-        if not port:
-            raise BadRequest(f'pod {named.name} has no port named "{named.port}"')
+    usual = 443 if named.scheme == 'https' else 80
+    port = _port_number(ctx, named.port) if named.port else next((p['containerPort'] for p in ports), usual)
     url = f'{named.scheme}://{join_address(_reachable(address), port)}'
-    if _is_direct(ctx, address, int(port)) and not await _is_confined(ctx):
+    if _is_direct(ctx, address, port) and not await _is_confined(ctx):
         return Target(url)
     return Target(url, await _network_of(ctx, pod, named.scheme))
 
@@ -171,10 +181,9 @@ async def _node(ctx: Context, kind: Kind, named: Named) -> Target:
     kubelet = URL(url)
     if named.port in ('', str(kubelet.port)):
         return Target(url, is_kubelet=True)
-    if not (named.port.isascii() and named.port.isdecimal() and 0 < int(named.port[:6]) < 65536):
-        raise BadRequest(f'invalid node request "{ctx.info.name}"')
+    port = _port_number(ctx, named.port)
     internal = (a['address'] for a in status_of(node).get('addresses') or () if a['type'] == 'InternalIP')
-    return _at(ctx, named.scheme, checked_host(next(internal, kubelet.host or '')), named.port)
+    return _at(ctx, named.scheme, checked_host(next(internal, kubelet.host or '')), port)
 
 
 _TARGETS: Mapping[str, Callable[[Context, Kind, Named], Awaitable[Target]]] = {
@@ -193,11 +202,13 @@ async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
     if not rest and raw.method in {'GET', 'HEAD'} and not tunnel.wanted(raw):
         return web.Response(status=301, headers={'Location': f'{prefix}/{query}'})  # for the page's relative links
     url = URL(f'{target.url}{rest or "/"}{query}', encoded=True)
-    headers = forwarded(raw, raw.headers.get('Host', ''), prefix + rest)
+    headers = forwarded(raw)
+    headers['Host'] = raw.headers.get('Host') or url.raw_authority
     # As upstream, only a node agent's certificate is verified, not a workload's.
     check: dict[str, Any] = {} if target.is_kubelet else {'ssl': False}
     if tunnel.wanted(raw):
         return await _upgraded(ctx, url, headers, check.get('ssl', ctx.server.kubelets.tls), target.net)
+    headers['X-Forwarded-Uri'] = prefix + (rest or '/')
     if raw.can_read_body and raw.content_length is not None:
         headers['Content-Length'] = str(raw.content_length)
     send_continue(raw)
@@ -213,7 +224,7 @@ async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
             answer = await stack.enter_async_context(
                 request(raw.method, url, headers=headers, data=body, allow_redirects=False, **VERBATIM_OPTIONS, **check)
             )
-            hosts = {url.raw_authority, answer.request_info.headers['Host'], headers['X-Forwarded-Host']}
+            hosts = {url.raw_authority, url.host_port_subcomponent or '', headers['Host']}
             return await _rewritten(ctx, answer, Links(prefix, frozenset(hosts)))
     except aiohttp.ClientConnectionError as e:
         raise Unavailable(f'error trying to reach service: {failure_text(e)}') from e
@@ -222,7 +233,10 @@ async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
 
 
 def _split_path(ctx: Context) -> tuple[str, str]:
-    """The path up to and including `/proxy`, and the rest as the client encoded it. A name may be `proxy`, too."""
+    """The path up to and including `/proxy`, and the rest as the target gets it. A name may be `proxy`, too.
+
+    As upstream, the rest is decoded, cleaned and encoded anew. So `%2F` becomes a slash, and two slashes become one.
+    """
     info = ctx.info
     scope = f'/namespaces/{info.namespace}' if info.namespace else ''
     prefix = quote(f'/api/{info.version}{scope}/{info.plural}/{info.name}/proxy', safe='/:')
@@ -230,23 +244,31 @@ def _split_path(ctx: Context) -> tuple[str, str]:
     rest = '/'.join(('', *below))
     # They differ if the prefix has an encoded or a repeated slash, or if admission has changed the path.
     admitted = f'/{info.rest}'
-    return prefix, rest if unquote(rest).rstrip('/') == admitted.rstrip('/') else quote(admitted)
+    path = unquote_to_bytes(rest) if unquote(rest).rstrip('/') == admitted.rstrip('/') else admitted.encode()
+    cleaned = posixpath.normpath(b'/' + path.lstrip(b'/')) if path else b''
+    if path.endswith(b'/') and cleaned != b'/':
+        cleaned += b'/'
+    return prefix, quote(cleaned, safe='/$&+,:;=@')
 
 
 async def _rewritten(ctx: Context, answer: aiohttp.ClientResponse, links: Links) -> web.StreamResponse:
-    location = answer.headers.get('Location')
-    if location:
-        return await pass_back(ctx, answer, {'Location': links.url(location)})
-    if answer.content_type != 'text/html' or 'Content-Range' in answer.headers:
-        return await pass_back(ctx, answer)
+    headers = end_to_end(answer.headers)
+    for name in CORS_HEADERS:
+        headers.popall(name, None)
+    if headers.get('Location'):
+        headers['Location'] = links.url(headers['Location'])
+        return await pass_back(ctx, answer, headers)
+    if answer.content_type != 'text/html' or 'Content-Range' in headers:
+        return await pass_back(ctx, answer, headers)
     try:
-        return await pass_back(ctx, answer, begun=await answer.content.readexactly(PAGE_BYTES_MAX + 1))
+        return await pass_back(ctx, answer, headers, begun=await answer.content.readexactly(PAGE_BYTES_MAX + 1))
     except asyncio.IncompleteReadError as shorter:
         body = shorter.partial
-    headers = browsers.confine(ctx.raw, end_to_end(answer.headers))
-    page = await ctx.server.env.disk.offload(links.page, body, headers.popone('Content-Encoding', '').lower())
+    page = await ctx.server.env.disk.offload(links.page, body, headers.get('Content-Encoding', '').lower())
     if not page:
-        return await pass_back(ctx, answer, begun=body)
+        return await pass_back(ctx, answer, headers, begun=body)
+    headers.popall('Content-Encoding', None)
+    browsers.confine(ctx.raw, headers)
     return web.Response(status=answer.status, reason=answer.reason, headers=headers, body=page)
 
 

@@ -33,7 +33,6 @@ from kapi.server.http2 import outlet_of, when_left
 from kapi.server.lists import CHUNK_BYTES, Slices
 from kapi.server.negotiation import JSON, PROTOBUF
 from kapi.server.respond import in_form, takes_gzip, warning_headers
-from kapi.server.streamed import Streamed
 from kapi.server.watchviews import WITHOUT_COLUMNS, View, notice, view_of
 from kapi.server.websockets import Lines, Messages, Sink
 from kapi.storage.base import Compacted
@@ -53,6 +52,7 @@ from kcore.contracts.catchup import CATCH_UP_ANNOTATION
 from kcore.contracts.continuity import RUNS_HEADER
 from kcore.features.gates import RELEASE_HEADER
 from kcore.meta.objects import Obj
+from kcore.network.streamed import Streamed
 from kcore.pacing import Pacer
 from kcore.steps import PAUSE, ROW_BYTES
 

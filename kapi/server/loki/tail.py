@@ -22,9 +22,9 @@ from kapi.errors import Forbidden
 from kapi.server import audit, websockets
 from kapi.server.context import Context
 from kapi.server.loki.nodes import Nodes, as_streams, with_warnings
-from kapi.server.streamed import Streamed
 from kcore.logql.model import SECOND, TIME_MAX, Entry, QueryError, Search, nanoseconds
 from kcore.logql.parser import parse_logs
+from kcore.network.streamed import Streamed
 from kcore.tasks import start
 
 CHECK_S = 1.0

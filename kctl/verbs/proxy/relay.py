@@ -21,8 +21,10 @@ from kclient.blocking.http import Headers, Http
 from kclient.errors import ConfigError
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
+from kcore.contracts.causes import CAUSE_HEADER
 from kcore.env import Env
 from kcore.network import http, switching
+from kcore.network.streamed import Relayed
 from kctl.verbs.lib.routed import NotConnected, network_to
 from kctl.verbs.lib.session import warn
 
@@ -85,7 +87,7 @@ class ApiRelay:
         if self._refused is not None and self._refused.config is self._client.config:
             self._refused = None
             self._client.renew(was_refused=True)
-        headers = self._client.headers
+        headers = [(name, value) for name, value in self._client.headers if name != CAUSE_HEADER]  # a pod would get it
         config = self._client.config
         return _Access(config, self._access.tls if config is self._access.config else config.ssl_context(), headers)
 
@@ -125,7 +127,7 @@ class ApiRelay:
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as e:
             raise NotConnected(http.failure_text(e)) from None
         async with answer:
-            response = web.StreamResponse(status=answer.status, headers=_end_to_end(answer.headers))
+            response = Relayed(status=answer.status, headers=_end_to_end(answer.headers))
             try:
                 await response.prepare(request)
                 async for chunk in answer.content.iter_any():

@@ -10,7 +10,6 @@ import pytest
 
 from kapi.app import tls_context
 from kapi.server.listener import Listener
-from kapi.server.streamed import Streamed
 from kclient.api import Client
 from kclient.errors import BadRequest, Unavailable
 from kclient.kubeconfig import ClientConfig
@@ -21,6 +20,7 @@ from kcore.network import http, shared_route
 from kcore.network.dialer import Dialer
 from kcore.network.http2 import frames
 from kcore.network.http2.streams import STREAMS_MAX
+from kcore.network.streamed import Streamed
 from scripts.lab.waiting import until
 
 pytestmark = pytest.mark.both_loops

@@ -19,11 +19,11 @@ from kapi.flow.turns import READS_OF_FLOW, LoopBudget
 from kapi.server.http2 import HANDLERS_MAX
 from kapi.server.listener import Listener
 from kapi.server.negotiation import JSON, PROTOBUF
-from kapi.server.streamed import Streamed
 from kcore import tasks
 from kcore.network.http2 import fields, frames
 from kcore.network.http2.frames import Code, frame
 from kcore.network.served_request import UNREAD_BYTES_MAX, HttpRequest
+from kcore.network.streamed import Streamed
 from scripts.lab.waiting import until
 
 CM = '/api/v1/namespaces/default/configmaps'

@@ -33,7 +33,8 @@ async def application(request: web.BaseRequest) -> web.Response:
             return web.Response(body=PAGE + bytes(PAGE_BYTES_MAX), content_type='text/html')
         case '/text':
             return web.Response(body=PAGE, content_type='text/plain')
-    return web.json_response({'target': request.raw_path, **request.headers})
+    cors = {'Access-Control-Allow-Origin': '*', 'Access-Control-Max-Age': '5'}
+    return web.json_response({'target': request.raw_path, **request.headers}, headers=cors)
 
 
 @pytest.fixture
@@ -61,17 +62,57 @@ async def test_a_browsers_redirects_and_links_stay_behind_the_proxy(api: Any, pr
             assert await reply.read() == body
 
 
-async def test_the_proxied_application_gets_forwarding_headers(api: Any, prefix: str) -> None:
-    url = URL(f'{api.base}{prefix}/a%2Fb//proxy/?c=%20', encoded=True)
-    async with api.session.get(url, headers={'Impersonate-User': 'x', 'Impersonate-Group': 'system:masters'}) as reply:
+@pytest.fixture(params=['pod', 'service', 'node'])
+async def any_prefix(request: pytest.FixtureRequest, api: Any, prefix: str) -> str:
+    """The path of each kind of proxy to the application."""
+    port = int(prefix.removesuffix('/proxy').rpartition(':')[2])
+    status = {'addresses': [{'type': 'InternalIP', 'address': '127.0.0.1'}]}
+    await api.post('/api/v1/nodes', {'metadata': {'name': 'n'}, 'status': status})
+    services = '/api/v1/namespaces/default/services'
+    await api.post(services, {'metadata': {'name': 'web'}, 'spec': {'ports': [{'name': 'http', 'port': 80}]}})
+    endpoint_slice = {
+        'metadata': {'name': 'web', 'labels': {'kubernetes.io/service-name': 'web'}},
+        'addressType': 'IPv4',
+        'endpoints': [{'addresses': ['127.0.0.1']}],
+        'ports': [{'name': 'http', 'port': port}],
+    }
+    await api.post('/apis/discovery.k8s.io/v1/namespaces/default/endpointslices', endpoint_slice)
+    paths = {'pod': prefix, 'service': f'{services}/web:http/proxy', 'node': f'/api/v1/nodes/n:{port}/proxy'}
+    return paths[request.param]
+
+
+async def test_the_application_gets_the_path_that_it_gets_from_kubernetes(api: Any, any_prefix: str) -> None:
+    for sent, target in {
+        '/queues/%2F/jobs': '/queues/jobs',
+        '/a%2Fb//proxy/?c=%20&d=%2F': '/a/b/proxy/?c=%20&d=%2F',
+        '/a/../b/./c%2F': '/b/c/',
+        '/a/../../../x': '/x',
+        "/%41%20%25%3F%23%C3%A9:@&=+$,;!*'~%2B": '/A%20%25%3F%23%C3%A9:@&=+$,;%21%2A%27~+',
+    }.items():
+        async with api.session.get(URL(api.base + any_prefix + sent, encoded=True)) as reply:
+            assert (await reply.json())['target'] == target
+
+
+async def test_both_sides_get_the_headers_that_they_get_from_kubernetes(api: Any, any_prefix: str) -> None:
+    sent = {'Impersonate-User': 'x', 'Impersonate-Group': 'system:masters'}
+    async with api.session.get(f'{api.base}{any_prefix}/a?b', headers=sent) as reply:
         seen = await reply.json()
-    assert seen['target'] == '/a%2Fb//proxy/?c=%20'
-    assert [seen[f'X-Forwarded-{h}'] for h in ('Uri', 'Proto', 'For')] == [
-        f'{prefix}/a%2Fb//proxy/',
-        'https',
-        '127.0.0.1',
-    ]
-    assert 'Impersonate-User' not in seen
+    added = {name: value for name, value in seen.items() if name.startswith(('X-', 'Impersonate-'))}
+    assert added == {'X-Forwarded-For': '127.0.0.1', 'X-Forwarded-Uri': f'{any_prefix}/a'}
+    assert seen['Host'] == URL(api.base).raw_authority
+    assert [name for name in reply.headers if name.startswith('Access-Control-')] == ['Access-Control-Max-Age']
+
+
+async def test_the_port_of_a_pod_cannot_be_given_by_its_name(api: Any, prefix: str) -> None:
+    port = int(prefix.removesuffix('/proxy').rpartition(':')[2])
+    container = {'name': 'c', 'image': 'i', 'ports': [{'name': 'http', 'containerPort': port}]}
+    await api.post(PODS, {'metadata': {'name': 'web'}, 'spec': {'containers': [container]}})
+    await api.patch(f'{PODS}/web/status', {'status': {'podIP': '127.0.0.1'}})
+    assert (await api.get(f'{PODS}/web/proxy/x')).status == 200
+    for name in ('http', '65536'):
+        refused = await api.get(f'{PODS}/web:{name}/proxy/x')
+        assert refused.status == 400
+        assert 'the port of a pod must be given as a number' in refused.text
 
 
 async def test_the_application_gets_the_path_after_proxy_however_the_prefix_is_spelled(api: Any, prefix: str) -> None:

@@ -111,3 +111,45 @@ async def test_a_named_port_of_a_service_must_be_given(api, name, message):
     await api.post('/apis/discovery.k8s.io/v1/namespaces/default/endpointslices', endpoint_slice)
     answer = await api.get(f'{DEFAULT}/services/{name}/proxy/')
     assert (answer.status, answer.json['message']) == (503, message)
+
+
+@pytest.mark.needs('tested-aiohttp')
+@pytest.mark.parametrize(
+    ('method', 'head', 'body'),
+    [
+        ('HEAD', OK + b'Content-Type: text/html\r\nContent-Length: 6\r\n', b''),
+        ('GET', b'HTTP/1.1 304 Not Modified\r\n', b''),
+        ('GET', OK + b'Content-Length: 2\r\n', b'<h'),
+    ],
+)
+async def test_bytes_after_a_complete_response_are_ignored(api, pod, method, head, body):
+    async with await ask(api, pod, head + b'\r\n<html>', lambda server: server.close(), method) as reply:
+        assert reply.status == int(head.split()[1])
+        assert await reply.read() == body
+
+
+@pytest.mark.parametrize(
+    ('header', 'body', 'media_type'),
+    [
+        (b'', b'\n<HTML>', 'text/html; charset=utf-8'),
+        (b'', b'{"a": 1}', 'text/plain; charset=utf-8'),
+        (b'', b'GIF89a\1', 'image/gif'),
+        (b'', b'a\0', 'application/octet-stream'),
+        (b'Content-Encoding: other\r\n', b'<html>', None),
+    ],
+)
+async def test_a_response_without_a_type_gets_the_one_that_its_first_bytes_show(
+    api, pod, *, header, body, media_type, monkeypatch
+):
+    monkeypatch.setattr('kapi.server.relay.SNIFF_WAIT_S', WITHIN_S)
+    response = OK + header + b'Content-Length: %d\r\n\r\n' % len(body) + body
+    async with await ask(api, pod, response, lambda server: server.close()) as reply:
+        assert reply.headers.get('Content-Type') == media_type
+        assert await reply.read() == body
+
+
+async def test_the_headers_of_a_silent_stream_arrive_without_a_type(api, pod):
+    servers = []
+    async with await ask(api, pod, OK + b'\r\n', servers.append) as reply:
+        assert 'Content-Type' not in reply.headers
+    servers[0].close()

@@ -209,3 +209,9 @@ def test_a_proxy_does_not_start_on_another_file_or_with_a_wrong_filter(api, flag
         assert (address, process.wait()) == ('', 1)
         assert error in process.stderr.read().decode()
     assert os.path.isfile(api.environment['KUBECONFIG'])
+
+
+def test_a_request_gets_no_header_that_names_the_command(address):
+    with asked(address, '/api') as response:
+        assert [name for name in json.load(response)['headers'] if name.startswith('Kube')] == []
+        assert response.headers['Content-Type'] != 'application/octet-stream'
