@@ -28,7 +28,7 @@ from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.env import Env, aiohttp_internals
 from kcore.features.choice import ReleaseChoice, RequestedChoice, load
-from kcore.features.gates import Gates, removal_warnings
+from kcore.features.gates import Gates
 from kcore.ip import join_address, split_address
 from kcore.network.tls import Identity
 from kcore.process import Ready
@@ -76,8 +76,6 @@ async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
                 gc.unfreeze()  # lets the old server's objects be collected
                 server = _build(server.config, env, storage, choice)
             check_front_proxy(config, env, choice.gates)
-            for warning in removal_warnings(choice.release, choice.feature_gates):
-                log.warning('a removed feature gate is set', err=warning)
             record.note(choice, config, env.disk)
             choice = await _run_server(server, storage, tls, ready)
             log.info('the cluster has moved', to=str(choice))

@@ -198,8 +198,6 @@ class Throwaway:
                 requested = given.release
                 layout = preparation.layout_for(self._folder, given, self._env, has_pods_here=not self.simulated)
                 release.leave(layout, requested, self._env, new=True)
-                for warning in release.warnings(layout, self._env):
-                    print(f'kubeling: {warning}', file=sys.stderr)
                 kubeconfig = stack.enter_context(
                     _simulated(layout, requested, self.source, self.trust)
                     if self.simulated

@@ -75,11 +75,6 @@ class Authentication:
             self._anonymous(),
         )
 
-    @property
-    def token_file_has_mark(self) -> bool:
-        """Whether the token file begins with a byte order mark."""
-        return self._static is not None and self._static.has_mark
-
     def _bearer(self, cache: Cache, note_use: Callable[[Obj], Awaitable[None]]) -> TokenAuthenticator:
         config = self._config
         env = self._env

@@ -15,6 +15,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import structlog
+
 from kapi.authn.user import AUTHENTICATED, User, authenticated
 from kapi.configfile import warn_of_ignored
 from kapi.storage.cache import Cache
@@ -22,6 +24,8 @@ from kcore.contracts.jointoken import TOKEN_PATTERN
 from kcore.env import Env
 from kcore.meta.times import parse_time
 from kcore.tasks import BadSetting
+
+log = structlog.get_logger('kapi.authn')
 
 BOOTSTRAP_TYPE = 'bootstrap.kubernetes.io/token'
 BOOTSTRAPPERS = 'system:bootstrappers'
@@ -39,8 +43,9 @@ class StaticTokens:
         self._users: dict[bytes, User] = {}
         try:
             content = env.disk.read(path)
-            self.has_mark = content.startswith(codecs.BOM_UTF8)
-            for token, name, uid, *rest in _records(content.decode('utf-8-sig'), path):
+            if content.startswith(codecs.BOM_UTF8):
+                log.warning('a byte order mark counts as a part of the first token', file=str(path))
+            for token, name, uid, *rest in _records(content.decode(), path):
                 groups = tuple(rest[0].split(',')) if rest else ()
                 self._users[hashlib.sha256(token.encode()).digest()] = authenticated(User(name, groups, uid))
         except (OSError, ValueError) as e:

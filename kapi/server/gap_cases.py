@@ -1,22 +1,16 @@
-"""Records the gaps of a server's settings, of a node's permissions, and of the built-in features that requests use."""
+"""Records the gaps of a node's permissions, and of the built-in features that requests use."""
 
 from __future__ import annotations
-
-from functools import partial
 
 from kapi import addons
 from kapi.admission.policies import CRD_PREFIX
 from kapi.authz.union import AccessRequest
 from kapi.registry.kind import Kind
 from kapi.server.context import Context
-from kapi.server.services import Services
 from kapi.storage.entries import CacheEntry
 from kcore.contracts.gaps import Gap
-from kcore.features.gates import removed_gates
 from kcore.meta.objects import get_path, key_of
 
-REMOVED_GATE = 'Kubernetes does not start with a gate that its release has removed. Remove it from --feature-gates.'
-MARKED_TOKENS = 'Kubernetes takes the byte order mark for a part of the first token. Save the file without it.'
 NODE_READ = "A node's credentials read what only Kubeling's agent may read. Use a ServiceAccount with a role."
 METRICS = 'The metrics API was read, by a client or an autoscaler. Install metrics-server.'
 INGRESS = 'It has the built-in IngressClass, which is the default here. Install a controller, and name its class.'
@@ -28,16 +22,6 @@ BUILT_IN_DEFINITIONS = {
 INGRESS_CLASS = 'kubeling'
 OWN_AGENTS = ('knode/', 'kubeling-', 'kctl')
 """How the User-Agent of Kubeling's components begins, which may all use a node's credentials."""
-
-
-def record_settings(server: Services) -> None:
-    """Record the settings that Kubernetes' API server refuses or ignores."""
-    record = partial(server.gaps.record_case, Gap.API_REQUESTS)
-    config = server.config
-    for name, _ in removed_gates(server.choice.release, server.choice.feature_gates):
-        record(REMOVED_GATE, f'feature gate {name}')
-    if server.authentication.token_file_has_mark:
-        record(MARKED_TOKENS, f'token file {config.token_auth_file}')
 
 
 async def record_node_read(ctx: Context, question: AccessRequest) -> None:

@@ -50,7 +50,6 @@ from kapi.release.older_objects import OlderKubernetesObjects
 from kapi.server.connection import WireResponse
 from kapi.server.context import Context, Reply
 from kapi.server.discovery import Discovery
-from kapi.server.gap_cases import record_settings
 from kapi.server.helm import HelmClients
 from kapi.server.kubelet import KubeletClient
 from kapi.server.metrics import Metrics, StateCollector
@@ -209,7 +208,6 @@ class ApiServer(Services):
         """Write the default objects, unless they are known to be written. Raises StorageUnavailable."""
         for copy in self._copies:  # a cache that was copied from a snapshot has told no observer
             copy.reloaded()
-        record_settings(self)
         self.defaults.policy_is_complete = written
         if not written:
             async with self.defaults.startup_deadline():

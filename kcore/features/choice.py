@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from kcore.env import Disk
-from kcore.features.gates import DEFAULT, Gates, gates_of, minor_of
+from kcore.features.gates import DEFAULT, Gates, gates_of, minor_of, refuse_removed
 from kcore.features.table import OLDEST_RELEASE
 from kcore.statefile import read_state
 from kcore.tasks import BadSetting
@@ -63,7 +63,9 @@ class ReleaseChoice:
             )
         settings = self.feature_gates if requested.feature_gates is None else requested.feature_gates
         apis = self.runtime_config if requested.runtime_config is None else requested.runtime_config
+        stored = self.feature_gates if minor == minor_of(self.release) else ()  # a cluster must start as it is stored
         try:
+            refuse_removed(f'1.{minor}', (setting for setting in settings if setting not in stored))
             return ReleaseChoice(gates_of(f'1.{minor}', settings).release, settings, apis, self.is_inherited)
         except BadSetting as e:
             if requested.feature_gates is None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import cache, lru_cache
 
@@ -81,18 +81,12 @@ def parse_announced_gates(text: str) -> Gates:
     return gates
 
 
-def removed_gates(release: str, settings: Iterable[str]) -> Iterator[tuple[str, int]]:
-    """The gates in the settings that a release no longer has, each with the minor release that has removed it."""
-    for name, _ in map(parse_setting, filter(str.strip, settings)):
+def refuse_removed(release: str, settings: Iterable[str]) -> None:
+    """Raise BadSetting if a setting names a gate that the release no longer has."""
+    for name in (text.partition('=')[0].strip() for text in settings):
         for minor, names in REMOVED.items():
             if name in names and minor <= minor_of(release):
-                yield name, minor
-
-
-def removal_warnings(release: str, settings: Iterable[str]) -> Iterator[str]:
-    """Warn of the settings whose gates a release no longer has. They are accepted, since clusters have stored them."""
-    for name, minor in removed_gates(release, settings):
-        yield f'Kubernetes 1.{minor} has removed the gate {name}, and does not start with it in --feature-gates'
+                raise BadSetting(f'--feature-gates: Kubernetes 1.{minor} has removed the gate {name}; leave it out')
 
 
 def truth_of(word: str) -> bool | None:

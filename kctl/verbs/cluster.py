@@ -157,7 +157,6 @@ def _start(
 ) -> None:
     code_copy.enter()
     with imports.quickly():
-        from kubeling.cluster import release  # noqa: PLC0415
         from kubeling.cluster.access import user_kubeconfig  # noqa: PLC0415
         from kubeling.cluster.container import placement  # noqa: PLC0415
         from kubeling.cluster.directory import exposure, hints  # noqa: PLC0415
@@ -196,11 +195,7 @@ def _start(
         progress.say(f'! {hint}')
     if merge:
         progress.say(user_kubeconfig.merge(layout, env))
-    for warning in (
-        *release.warnings(layout, env),
-        *exposure.open_keys(layout),
-        *user_kubeconfig.stale_entries(layout, env),
-    ):
+    for warning in (*exposure.open_keys(layout), *user_kubeconfig.stale_entries(layout, env)):
         progress.say(f'! {warning}')
     if found_pid is None:
         progress.say(f'The cluster is up after {progress.elapsed_s:.1f} s. Try:')

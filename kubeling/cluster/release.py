@@ -14,7 +14,7 @@ from functools import partial
 
 from kcore.env import Env
 from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, load, request_file
-from kcore.features.gates import parse_setting, removal_warnings
+from kcore.features.gates import parse_setting
 from kcore.statefile import write_state
 from kcore.tasks import BadSetting
 from kubeling.cluster.errors import ClusterError
@@ -30,12 +30,6 @@ def known(layout: Layout, env: Env) -> ReleaseChoice | None:
     if settings.is_upstream:
         return ReleaseChoice(settings.upstream_version, settings.upstream_gates, settings.upstream_apis)
     return load(env.disk, layout.release_file, ReleaseChoice)
-
-
-def warnings(layout: Layout, env: Env) -> list[str]:
-    """What Kubernetes would refuse of the gates that a cluster serves."""
-    choice = None if layout.settings.is_upstream else known(layout, env)
-    return [f'{text}.' for text in removal_warnings(choice.release, choice.feature_gates)] if choice else []
 
 
 def checked(layout: Layout, requested: RequestedChoice, env: Env, *, new: bool) -> ReleaseChoice | None:

@@ -5,11 +5,11 @@ Such a project was not written for Kubeling. Most of its tests pass without the 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from functools import partial
 
 from kcore.features.choice import ReleaseChoice, RequestedChoice
-from kcore.features.gates import removal_warnings
+from kcore.features.gates import refuse_removed
 from kcore.features.table import NEWEST, OLDEST_RELEASE
 from kcore.tasks import BadSetting
 
@@ -27,12 +27,13 @@ def release(minor: int, source: str, warn: Warn) -> str:
     return f'1.{served}'
 
 
-def choice(version: str | None, gates: Iterable[str], apis: Iterable[str], warn: Warn) -> RequestedChoice:
+def choice(version: str | None, gates: Collection[str], apis: Iterable[str], warn: Warn) -> RequestedChoice:
     """Request a release with the gates and APIs that it can have, and warn of the others.
 
-    Raises BadSetting for a wrong release.
+    Raises BadSetting for a wrong release, and for a gate with which the other tool would not start either.
     """
     release = ReleaseChoice.of(RequestedChoice(version)).release
+    refuse_removed(release, gates)
 
     def accepted(setting: str, check: Callable[[], object]) -> bool:
         try:
@@ -48,6 +49,4 @@ def choice(version: str | None, gates: Iterable[str], apis: Iterable[str], warn:
         served_kinds(ReleaseChoice.of(RequestedChoice(version, kept, (setting,))))
 
     kept = tuple(g for g in gates if accepted(g, partial(ReleaseChoice.of, RequestedChoice(version, (g,)))))
-    for warning in removal_warnings(release, kept):
-        warn(warning)
     return RequestedChoice(version, kept or None, tuple(a for a in apis if accepted(a, partial(check_api, a))) or None)

@@ -15,7 +15,6 @@ from kclient.errors import ClientError
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.features.choice import CHECK_PATH, RELEASE_PATH, ReleaseChoice, RequestedChoice, parse
-from kcore.features.gates import removal_warnings
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, condition_is, get_path, name_of
 from kubeling.cluster.errors import ClusterError
@@ -56,8 +55,6 @@ class Mover:
         more = reports[0]['total'] - len(reports[0]['findings'])
         if more:
             print(f'{more} more are not shown.')
-        for warning in removal_warnings(after.release, after.feature_gates):
-            print(f'! {warning}.')
         return all(row[0] != 'refused' for row in rows)
 
     async def move(self, requested: RequestedChoice, *, force: bool) -> None:

@@ -57,8 +57,6 @@ def supervise(data: Path, given: Overrides, machine: int, env: Env) -> None:
         layout = ports.choose(layout, env, movable=False)
         components = prepare(layout, env, machine)
         terminal_supervisor.greet(layout, machine)
-        for warning in release.warnings(layout, env):
-            say(warning)
         report = partial(terminal_supervisor.report, env)
         _supervise(layout, f'server-{machine}', components, env, report, claimed=locked.close, machine=machine)
 

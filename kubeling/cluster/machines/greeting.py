@@ -15,7 +15,6 @@ from kcore.meta.objects import annotations_of, condition_is
 from kcore.meta.times import parse_time
 from knode.agent.discovery import JoinError, cluster_info
 from knode.node.keeper import LEASE_NAMESPACE
-from kubeling.cluster import release
 from kubeling.cluster.directory import hints
 from kubeling.cluster.machines import overview, tokens, trust
 from kubeling.cluster.machines.plan import api_client, load_machine
@@ -54,8 +53,6 @@ class Greeting:
                 say(f'✓ registry at {lay.registry_host}; all machines pull from it by that name')
             if lay.is_server:
                 say(f'✓ API server at {lay.api_urls()[0]}, controllers and node\n\n{await self._tolerance()}')
-                for warning in release.warnings(lay, self._env):
-                    self._warn(warning)
                 if self._invites:
                     await self._invite(client)
                 say(f'\n  export KUBECONFIG={hints.shown(lay.kubeconfig)}\n')

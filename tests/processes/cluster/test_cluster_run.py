@@ -67,11 +67,11 @@ def test_the_documented_fault_rule_works_and_the_exit_code_is_passed_on(start, t
     assert 'a fault rule is in effect' in (tmp_path / 'logs/api-1.log').read_text()
 
 
-def test_a_gate_that_the_release_has_removed_gets_a_warning(start):
+def test_a_gate_that_the_release_has_removed_is_refused(start):
     process = start('--pods=simulated', '--kubernetes-version=1.37', '--feature-gates=SidecarContainers=true', 'true')
     _, err = process.communicate()
     assert 'Kubernetes 1.37 has removed the gate SidecarContainers' in err
-    assert process.returncode == 0
+    assert process.returncode != 0
 
 
 def test_sigkill_leaves_no_command_and_no_pod(start):

@@ -459,8 +459,7 @@ sys.exit(main(sys.argv[2:]))
 def test_each_failed_join_is_explained_in_one_sentence(tmp_path):
     with Lab(tmp_path) as lab:
         cluster = LabCluster(lab)
-        [km1] = cluster.form(1, 0, *MODE, '--feature-gates=SidecarContainers=true')
-        assert 'has removed the gate SidecarContainers' in cluster.output(km1)
+        [km1] = cluster.form(1, 0, *MODE)
         km2 = lab.machine()
         good = cluster.tokens['server']
         for_agents = cluster.tokens['agent']

@@ -77,9 +77,8 @@ def test_an_old_directory_keeps_its_release_until_it_is_moved_while_its_pods_run
     assert '`kctl upgrade` with these options' in cluster.up(newest, check=False).stderr
     before = running(cluster)
 
-    said = cluster.kctl('upgrade', *where, newest, '--feature-gates=SidecarContainers=true').stdout
+    said = cluster.kctl('upgrade', *where, newest).stdout
     assert f'✓ the cluster serves Kubernetes {DEFAULT.release}' in said
-    assert 'has removed the gate SidecarContainers' in said
     assert cluster.get('node/node-1')['status']['nodeInfo']['kubeletVersion'].startswith(f'v{DEFAULT.version}-')
     cluster.kctl('scale', 'deployment/web', '--replicas=2')
     cluster.kctl('rollout', 'status', 'deployment/web')

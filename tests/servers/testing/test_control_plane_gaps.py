@@ -1,4 +1,4 @@
-"""What a run reports of the API server's settings and permissions, of the controllers, and of built-in features."""
+"""What a run reports of the API server's permissions, of the controllers, and of built-in features."""
 
 import pytest
 
@@ -7,7 +7,6 @@ from kcore.contracts.ingress import INGRESSES
 from kcore.env import RealDisk
 from kcore.meta.gvk import CRDS
 from kubeling.gaps import GapPolicy, GapReport
-from kubeling.testing import Cluster
 from scripts.lab.localcluster import workload
 
 STRICT = GapPolicy(is_strict=True, accepted=frozenset({Gap.SIMULATED_PODS}))
@@ -95,13 +94,6 @@ async def test_a_read_as_a_node_that_no_kubelet_and_no_role_may_make_is_a_gap(cl
     as_node = {'Impersonate-User': 'system:node:node-1', 'Impersonate-Group': 'system:nodes'}
     assert await status_of_get(cluster, path, as_node) == 200
     assert_reported(cluster, 'api-requests', resource and f'{resource} as system:node:node-1')
-
-
-@pytest.mark.parametrize(('release', 'subject'), [('1.37', 'feature gate SidecarContainers'), ('1.36', None)])
-async def test_a_gate_that_the_release_has_removed_is_a_gap(release, subject):
-    settings = {'api': {'feature_gates': ['SidecarContainers=true']}}
-    async with Cluster(nodes=0, kubernetes=release, settings=settings) as cluster:
-        assert_reported(cluster, 'api-requests', subject)
 
 
 async def test_built_in_features_are_named_once_they_are_used_and_fail_no_run(cluster):

@@ -73,10 +73,19 @@ def test_a_request_with_a_value_of_the_wrong_type_is_refused(given):
         parse(RequestedChoice, given)
 
 
-@pytest.mark.parametrize(('release', 'count'), [('1.36', 0), ('1.37', 1)])
-def test_a_gate_gets_a_warning_once_kubernetes_has_removed_it(release, count):
-    warnings = []
-    nearest.choice(release, ['SidecarContainers=true', 'EnvFiles=true'], [], warnings.append)
-    assert [text.partition(',')[0] for text in warnings] == [
-        'Kubernetes 1.37 has removed the gate SidecarContainers'
-    ] * count
+def test_a_gate_is_refused_once_kubernetes_has_removed_it():
+    gates = ('SidecarContainers=true', 'EnvFiles=true')
+    before = ReleaseChoice.of(RequestedChoice('1.36', gates))
+    for refused in (
+        lambda: ReleaseChoice.of(RequestedChoice('1.37', gates)),
+        lambda: ReleaseChoice('1.37').after(RequestedChoice(feature_gates=gates)),
+        lambda: before.after(RequestedChoice('1.37')),
+        lambda: nearest.choice('1.37', gates, [], print),
+    ):
+        with pytest.raises(BadSetting, match=r'Kubernetes 1\.37 has removed the gate SidecarContainers'):
+            refused()
+
+
+def test_a_cluster_that_has_stored_a_removed_gate_starts_with_the_same_flags():
+    stored = ReleaseChoice('1.37', ('SidecarContainers=true',))
+    assert stored.after(RequestedChoice('1.37', stored.feature_gates)) == stored

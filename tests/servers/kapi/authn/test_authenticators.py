@@ -14,6 +14,7 @@ import jwt
 import pytest
 from aiohttp import web
 from cryptography.hazmat.primitives.asymmetric import ec
+from structlog.testing import capture_logs
 
 from kapi.authn.remote import RemoteError
 from kapi.config import ApiConfig
@@ -21,7 +22,6 @@ from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
-from kubeling.gaps import GapPolicy, GapReport
 from tests.support.hush import MARK
 from tests.support.kapi.logins import REVIEW, Provider, bearer, kubeconfig, remote_client, reviewed, service, sign, who
 from tests.support.wire import server
@@ -204,15 +204,15 @@ async def test_an_authorization_webhook_adds_to_rbac_and_grants_nothing_when_it_
         assert (await (await world.user('eve')).get('/api/v1/namespaces/default/pods')).status == 500
 
 
-@pytest.mark.parametrize(('encoding', 'is_gap'), [('utf-8-sig', True), ('utf-8', False)])
-async def test_a_byte_order_mark_in_a_token_file_is_a_gap(serve, tmp_path, encoding, is_gap):
+async def test_a_byte_order_mark_spoils_the_first_token_of_a_file_and_is_logged(serve, tmp_path):
     file = tmp_path / 'tokens.csv'
-    file.write_text('s3cret,carol,uid-1\n', encoding=encoding)
-    async with serve(token_auth_file=file, gap_dir=tmp_path / 'api-1') as world:
-        assert (await who(await world.user(), **bearer('s3cret')))['username'] == 'carol'
-    report = GapReport()
-    report.add_cluster(Env.real().disk, tmp_path)
-    assert GapPolicy(is_strict=True).fails(report) == is_gap
+    file.write_text('s3cret,carol,uid-1\nother,dave,uid-2\n', encoding='utf-8-sig')
+    with capture_logs() as lines:
+        async with serve(token_auth_file=file) as world:
+            nobody = await world.user()
+            assert (await nobody.get('/api', headers=bearer('s3cret'))).status == 401
+            assert (await who(nobody, **bearer('other')))['username'] == 'dave'
+    assert 'a byte order mark counts as a part of the first token' in [line['event'] for line in lines]
 
 
 async def test_a_token_file_names_users_and_groups(serve: Any, tmp_path: Path):
@@ -450,7 +450,7 @@ async def test_a_review_is_sent_again_after_a_transient_failure(authority, tmp_p
 
 async def test_the_token_is_the_second_word_of_its_header_or_a_websockets_subprotocol(serve, tmp_path):
     file = tmp_path / 'tokens.csv'
-    file.write_bytes(b'\xef\xbb\xbfabc,ada,1,"system:masters"\r\n')
+    file.write_bytes(b'abc,ada,1,"system:masters"\r\n')
     subprotocol = 'base64url.bearer.authorization.k8s.io.YWJj'
     upgrade = {'Connection': 'Upgrade', 'Upgrade': 'websocket'}
     cases = [
