@@ -15,7 +15,6 @@ class LenientCase(StrEnum):
 
     LOCALHOST_ENDPOINT = "An endpoint has a loopback address, which Kubernetes refuses. Use a node's address."
     EARLY_KIND = 'This release of Kubernetes does not serve the kind in this version. Choose 1.36 or later.'
-    REMOVED_REVIEW = 'Kubernetes no longer serves this kind as v1beta1. Use v1, or a newer kubectl.'
     CEL_CALL = 'A CEL expression made a call on which Kubernetes fails. The warning of the request names it.'
     OVERFLOWING_MAXIMUM = (
         'An integer has a maximum of about 2^63 or more, which overflows in Kubernetes on x86-64. Leave the bound out.'

@@ -130,7 +130,6 @@ VIRTUAL: tuple[Kind, ...] = (
     binding.KIND,
     tokenreview.KIND,
     selfsubjectreview.KIND,
-    selfsubjectreview.BETA_SELF_SUBJECT_REVIEW,
     subjectaccessreview.KIND,
     selfsubjectaccessreview.KIND,
     selfsubjectrulesreview.KIND,

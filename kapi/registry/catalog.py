@@ -76,4 +76,4 @@ class Catalog:
         return any(g == group and v == version for g, v, _ in self._kinds)
 
     def __iter__(self) -> Iterator[Kind]:
-        return iter([kind for kind in self._kinds.values() if kind.is_listed])
+        return iter(list(self._kinds.values()))

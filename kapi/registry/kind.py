@@ -136,8 +136,6 @@ class Kind:
     """Kind of a list of objects; `<kind>List` when empty."""
     gate: str = ''
     """The kind is served by default only while this gate is open."""
-    is_listed: bool = True
-    """False for a kind that only answers old clients: discovery and OpenAPI lack it."""
     _gates: Gates | None = None
 
     def under(self, gates: Gates) -> Kind:

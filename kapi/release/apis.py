@@ -9,7 +9,6 @@ from dataclasses import replace
 
 from kapi import kinds
 from kapi.kinds.admissionregistration import mutatingadmissionpolicy, mutatingadmissionpolicybinding
-from kapi.kinds.authentication.selfsubjectreview import BETA_SELF_SUBJECT_REVIEW
 from kapi.leniency import Leniency, LenientCase
 from kapi.registry.kind import Kind
 from kcore.features.choice import ReleaseChoice
@@ -33,6 +32,8 @@ _EARLY = frozenset({mutatingadmissionpolicy.KIND.resource, mutatingadmissionpoli
 An inherited cluster serves them unasked, because its stored policies must stay in force.
 """
 _LEVELS = ('api/all', 'api/ga', 'api/beta', 'api/alpha')
+_WITHOUT_KINDS = ('api/beta', 'authentication.k8s.io/v1beta1', 'authentication.k8s.io/v1beta1/selfsubjectreviews')
+"""Keys that select nothing here. Clusters have stored them, and Kubernetes knows them."""
 
 
 def served_kinds(choice: ReleaseChoice) -> list[Kind]:
@@ -40,21 +41,19 @@ def served_kinds(choice: ReleaseChoice) -> list[Kind]:
     gates = choice.gates
     settings = _settings(choice.runtime_config)
     found: list[Kind] = []
-    named: set[str] = set()
+    named = set(_WITHOUT_KINDS)
     for kind in BUILT_IN:
         r = kind.resource
         is_open = not kind.gate or gates.is_enabled(kind.gate)
-        is_extra = not is_open and (r in _EARLY or kind is BETA_SELF_SUBJECT_REVIEW)
+        is_extra = not is_open and r in _EARLY
         if not (is_open or is_extra):
             continue
-        names = _names(r, is_early=is_extra and r in _EARLY)
+        names = _names(r, is_early=is_extra)
         named.update(names)
         deciding = next((name for name in names if name in settings), '')
         if settings.get(deciding, is_open or (choice.is_inherited and r in _EARLY)):
             is_ahead = r in _EARLY and (is_extra or kind.gate in gates.changed)
             found.append(_with_warning(kind, gates) if is_ahead else kind)
-        elif kind is BETA_SELF_SUBJECT_REVIEW:
-            found += [] if deciding else [replace(kind, is_listed=False)]
         elif is_open and r.group not in OPTIONAL_GROUPS:
             raise BadSetting(
                 f'--runtime-config: {deciding}=false would turn off {r.api_version}/{r.plural}, which Kubeling needs; '

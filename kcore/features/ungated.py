@@ -17,7 +17,6 @@ def _change(sentence: str, opens: int | None, *, closes: int | None = None) -> s
 
 # Objects and their encoding.
 EMPTY_TIMESTAMP_OMITTED = _change('empty creationTimestamp is omitted', 34)
-BETA_SELF_REVIEW_SERVED = _change('SelfSubjectReview v1beta1 is served', None)
 OPENAPI_SHARD_SELECTOR = _change('OpenAPI has the parameter shardSelector', 36)
 OPENAPI_OWN_GROUP_ONLY = _change('OpenAPI names only its own group for shared kinds', 36)
 METRICS_API_V1 = _change('metrics.k8s.io has v1', 37)

@@ -113,7 +113,8 @@ $K explain cronjob.spec | grep schedule; $K explain hpa --api-version=autoscalin
 $KUBECTL api-resources --api-group=apps -o wide | grep create; $KUBECTL api-versions | grep '^v1$'""",
     'auth can-i': """$K auth can-i get pods | grep yes; $K auth can-i --list | grep '\\*'; ! $K auth can-i get pods --as=nobody
 $K auth can-i get pods --subresource=log""",
-    'auth whoami': '$KUBECTL auth whoami | grep Username',
+    'auth whoami': """[ $MINOR -gt 27 ] || { ! $KUBECTL auth whoami; exit; }  # 1.27 asks for versions that Kubernetes has removed
+$KUBECTL auth whoami | grep Username""",
     'auth reconcile': """echo '{"apiVersion":"rbac.authorization.k8s.io/v1","kind":"Role","metadata":{"name":"rec","namespace":"'$NS'"},"rules":[]}' >f
 $K auth reconcile -f f""",
     'certificate approve, deny': """openssl req -new -newkey rsa:2048 -nodes -keyout k -subj /CN=x -out csr 2>/dev/null

@@ -64,7 +64,6 @@ METRICS = 'k8s.io/metrics/pkg/apis/metrics'
 POLICIES = ('MutatingAdmissionPolicy', 'MutatingAdmissionPolicyBinding')
 """Kinds that we serve in v1 also in the releases that have them only in an earlier version."""
 ADMISSION = 'k8s.io/api/admissionregistration'
-ALIASES = {'authentication.k8s.io/v1beta1/SelfSubjectReview': 'io.k8s.api.authentication.v1.SelfSubjectReview'}
 STILL_BETA = {
     'apiextensions.k8s.io/v1/CustomResourceDefinition': range(100),
     'storage.k8s.io/v1/VolumeAttributesClass': range(35, 36),
@@ -115,7 +114,7 @@ def release(published: Json, source: Source, minor: int) -> Json:
         policies.copy_into(data, 'v1alpha1', 'v1')
     kinds = served_kinds(data['schemas'])
     late = {key: 'v1beta1' for key, releases in STILL_BETA.items() if minor in releases}
-    return data | {'kinds': kinds | ALIASES, 'stored': late | dict(stored_versions(kinds, published, source, minor))}
+    return data | {'kinds': kinds, 'stored': late | dict(stored_versions(kinds, published, source, minor))}
 
 
 def stored_versions(kinds: dict[str, str], published: Json, source: Source, minor: int) -> Iterator[tuple[str, str]]:

@@ -8,8 +8,6 @@ import orjson
 
 from kapi.authn.identity import BadToken
 from kapi.errors import BadRequest, InvalidObject, NotAcceptable
-from kapi.kinds.authentication.selfsubjectreview import BETA_SELF_SUBJECT_REVIEW
-from kapi.leniency import Leniency, LenientCase
 from kapi.registry import metadata
 from kapi.registry.kind import Kind
 from kapi.registry.options import write_options
@@ -22,10 +20,6 @@ from kcore.meta.times import format_time
 
 
 async def whoami(ctx: Context, review: Obj) -> Reply:
-    if review['apiVersion'] == BETA_SELF_SUBJECT_REVIEW.resource.api_version and not ctx.server.gates.is_enabled(
-        BETA_SELF_SUBJECT_REVIEW.gate
-    ):
-        ctx.warnings.append(Leniency(LenientCase.REMOVED_REVIEW))
     review['metadata'] = {'creationTimestamp': format_time(ctx.server.env.clock.wall())}
     review['status'] = {'userInfo': ctx.user.info()}
     return Reply(orjson.dumps(review), 201)

@@ -10,8 +10,8 @@ from kubeling.testing import Cluster
 REVIEWS = 'authentication.k8s.io/v1beta1/selfsubjectreviews'
 
 
-async def test_a_new_cluster_answers_the_beta_review_without_listing_it(api):
-    assert (await api.post(f'/apis/{REVIEWS}', {})).json['status']['userInfo']['username'] == 'admin'
+async def test_the_beta_review_is_not_served(api):
+    assert (await api.post(f'/apis/{REVIEWS}', {})).status == 404
     assert [v['version'] for v in (await api.get('/apis/authentication.k8s.io')).json['versions']] == ['v1']
 
 

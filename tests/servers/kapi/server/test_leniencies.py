@@ -89,13 +89,6 @@ async def test_our_own_informers_and_controllers_work_in_the_oldest_release_and_
     assert 'api-requests' not in TEST_CLUSTERS.report.cases
 
 
-async def test_the_beta_version_of_whoami_is_a_gap(run):
-    async with run() as one:
-        for version, gaps in (('v1', []), ('v1beta1', [LenientCase.REMOVED_REVIEW])):
-            assert (await one.api.post(f'/apis/authentication.k8s.io/{version}/selfsubjectreviews', {})).status == 201
-            assert list(one.gaps()) == gaps
-
-
 def _if_odd(expression):
     return f'object.metadata.name != "odd" || {expression}'
 

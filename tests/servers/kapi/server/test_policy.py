@@ -75,12 +75,10 @@ async def test_access_reviews_report_the_authorizers_decisions(world: Any, api: 
     both = {'spec': {'resourceAttributes': attributes, 'nonResourceAttributes': {'path': '/', 'verb': 'get'}}}
     assert (await api.post(mine, both)).status == 422
     bob = await world.user('bob', 'dev')
-    for version in ('v1', 'v1beta1'):  # kubectl 1.27 knows the older one only
-        who = (await bob.post(f'/apis/authentication.k8s.io/{version}/selfsubjectreviews', {})).json
-        (credential,) = who['status']['userInfo'].pop('extra')['authentication.kubernetes.io/credential-id']
-        assert credential.startswith('X509SHA256=')
-        assert who['status']['userInfo'] == {'username': 'bob', 'groups': ['dev', 'system:authenticated']}
-        assert who['apiVersion'] == f'authentication.k8s.io/{version}'
+    who = (await bob.post('/apis/authentication.k8s.io/v1/selfsubjectreviews', {})).json
+    (credential,) = who['status']['userInfo'].pop('extra')['authentication.kubernetes.io/credential-id']
+    assert credential.startswith('X509SHA256=')
+    assert who['status']['userInfo'] == {'username': 'bob', 'groups': ['dev', 'system:authenticated']}
     table = {'Accept': 'application/json;as=Table;v=v1;g=meta.k8s.io'}
     assert (await api.post(mine, {'spec': {'resourceAttributes': attributes}}, headers=table)).status == 406
 

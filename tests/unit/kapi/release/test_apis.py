@@ -14,7 +14,7 @@ REVIEWS = 'authentication.k8s.io/v1beta1/selfsubjectreviews'
 
 
 def listed(choice: ReleaseChoice) -> set[str]:
-    return {f'{k.resource.api_version}/{k.resource.plural}' for k in served_kinds(choice) if k.is_listed}
+    return {f'{k.resource.api_version}/{k.resource.plural}' for k in served_kinds(choice)}
 
 
 @pytest.mark.parametrize(
@@ -22,9 +22,9 @@ def listed(choice: ReleaseChoice) -> set[str]:
     [
         ('batch/v1=false', {'batch/v1/jobs', 'batch/v1/cronjobs'}),
         ('batch/v1/jobs=true,batch/v1=false', {'batch/v1/cronjobs'}),
-        ('api/all=true', {POLICIES, BINDINGS, REVIEWS}),
+        ('api/all=true', {POLICIES, BINDINGS}),
         ('api/all=true,api/beta=false', {POLICIES, BINDINGS}),
-        (f'{POLICIES},authentication.k8s.io/v1beta1', {POLICIES, REVIEWS}),
+        (f'{POLICIES},authentication.k8s.io/v1beta1,{REVIEWS},api/beta', {POLICIES}),
         ('api/v1=true,v1,/v1/pods=1,api/legacy=true,api/ga=true,admissionregistration.k8s.io/v1=true', set()),
         ('api/alpha=false,api/beta=false,batch/v2alpha1=false', set()),
     ],
