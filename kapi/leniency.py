@@ -13,7 +13,6 @@ from typing import Self
 class LenientCase(StrEnum):
     """A value is the sentence in the summary of a run."""
 
-    LOCALHOST_ENDPOINT = "An endpoint has a loopback address, which Kubernetes refuses. Use a node's address."
     EARLY_KIND = 'This release of Kubernetes does not serve the kind in this version. Choose 1.36 or later.'
     CEL_CALL = 'A CEL expression made a call on which Kubernetes fails. The warning of the request names it.'
     OVERFLOWING_MAXIMUM = (
@@ -22,7 +21,6 @@ class LenientCase(StrEnum):
     CUSTOM_SCALE_APPLY = (
         'An apply to /scale of a custom resource gets 500 from Kubernetes 1.34. Use a merge patch or an update.'
     )
-    RESTORED_ADDRESS = 'Its cluster IP had an IPAddress already, so Kubernetes refuses it. Do not restore IPAddresses.'
 
 
 class Leniency(str):

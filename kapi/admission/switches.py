@@ -23,6 +23,7 @@ OWN = frozenset(
         'DeviceTaintTimes',
         'FaultRules',
         'InProcess',
+        'LocalhostEndpoints',
         'MachinePrograms',
         'PodCertificateSigning',
         'RbacEscalation',

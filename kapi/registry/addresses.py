@@ -2,7 +2,7 @@
 
 A claim is a conditional create of `/registry/ranges/<range>/<address>`; the loser of a race picks another. A crash
 between claim and Service, or a write with an unknown outcome, may leave an orphan. `kapi/loops/repair.py` releases it.
-An IPAddress is written beside the claim of a cluster IP. No Service gets the address of another IPAddress.
+An IPAddress is written beside the claim of a cluster IP. No Service gets the address of an existing IPAddress.
 Cluster IPs come from the server's own range, and when that is full or deleted from the other ServiceCIDRs.
 
 Irreversible: an address is given out of ranges from a linearizable read. A claim is released after a delete or an
@@ -18,7 +18,6 @@ from typing import Any
 import orjson
 
 from kapi.errors import InternalError, InvalidObject
-from kapi.leniency import Leniency, LenientCase
 from kapi.registry import families
 from kapi.registry.broken import invalid
 from kapi.registry.catalog import key_prefix
@@ -31,7 +30,7 @@ from kcore.ip import Family, IPRange, family_of, ip_address, ip_ranges
 from kcore.meta import names
 from kcore.meta.addresses import cluster_ips, service_families
 from kcore.meta.gvk import SERVICECIDRS, Resource
-from kcore.meta.objects import Obj, condition_is, deleting, key_of, labels_of, name_of, namespace_of, spec_of
+from kcore.meta.objects import Obj, condition_is, deleting, key_of, name_of, namespace_of, spec_of
 from kcore.meta.times import format_time
 from kcore.ports import is_taken
 
@@ -70,7 +69,7 @@ class ServiceAddresses:
         numbers |= {n for n in (spec.get('healthCheckNodePort'),) if n}
         return found + [f'{PORTS}{n}' for n in sorted(numbers)]
 
-    async def claim(self, new: Obj, old: Obj | None, *, dry_run: bool, warnings: list[str]) -> list[str]:
+    async def claim(self, new: Obj, old: Obj | None, *, dry_run: bool) -> list[str]:
         """Reserve the addresses and ports that a Service names, and allocate the missing ones.
 
         Raises InvalidObject, InternalError.
@@ -81,7 +80,7 @@ class ServiceAddresses:
         try:
             for key in self.held(new):
                 if key not in before:
-                    await self._take(key, new, claimed, warnings, dry_run=dry_run)
+                    await self._take(key, new, claimed, dry_run=dry_run)
             kind = spec.get('type') or 'ClusterIP'
             if kind != 'ExternalName' and spec.get('clusterIP') != 'None':
                 await self._cluster_ips(new, claimed, dry_run=dry_run)
@@ -173,16 +172,13 @@ class ServiceAddresses:
                 return key
         raise InternalError('failed to allocate: range is full')
 
-    async def _take(self, key: str, new: Obj, claimed: list[str], warnings: list[str], *, dry_run: bool) -> None:
+    async def _take(self, key: str, new: Obj, claimed: list[str], *, dry_run: bool) -> None:
         """Claim an address that the client has chosen."""
         await self._cache.fresh()  # the ranges and users' IPAddresses are read from it
-        is_restored = key.startswith(SERVICE_IP_PREFIX) and self._cache.peek(shown_key(key)) is not None
         unchecked = dry_run and key.startswith(PORTS)  # as in upstream's dry run
         in_range = unchecked or self.gives(key, ready=True)
         is_foreign = not unchecked and in_range and self._is_taken(key, new)
         if in_range and not is_foreign and await self._create(key, new, claimed, dry_run=dry_run):
-            if is_restored:
-                warnings.append(Leniency(LenientCase.RESTORED_ADDRESS))
             return
         address = key.rpartition('/')[2]
         if key.startswith(SERVICE_IP_PREFIX):
@@ -208,8 +204,7 @@ class ServiceAddresses:
         return any(is_taken(self._node_address, int(key.removeprefix(PORTS)), protocol) for protocol in protocols)
 
     async def _create(self, key: str, new: Obj, claimed: list[str], *, dry_run: bool) -> bool:
-        shown = self._cache.peek(shown_key(key)) if key.startswith(SERVICE_IP_PREFIX) else None
-        if shown is not None and labels_of(shown.obj).get(MANAGED_BY) != ALLOCATOR_NAME:
+        if key.startswith(SERVICE_IP_PREFIX) and self._cache.peek(shown_key(key)) is not None:
             return False
         if dry_run:
             return self._cache.peek(key) is None

@@ -8,8 +8,7 @@ from kcore.contracts.gaps import Gap
 
 _READS = ('get', 'list', 'watch')
 _COMPONENTS = ('system:kube-', 'system:node:')
-_OF_THE_CLIENT = frozenset({LenientCase.LOCALHOST_ENDPOINT, LenientCase.EARLY_KIND})
-"""The cases that are no gap in a component's request. The others follow from the user's templates and policies."""
+"""They use a kind only because discovery lists it. The other cases follow from the user's templates and policies."""
 
 
 def record_warned(ctx: Context) -> None:
@@ -20,7 +19,7 @@ def record_warned(ctx: Context) -> None:
 
 
 def _record(ctx: Context, case: LenientCase) -> None:
-    if ctx.kind is None or (case in _OF_THE_CLIENT and ctx.user.name.startswith(_COMPONENTS)):
+    if ctx.kind is None or (case is LenientCase.EARLY_KIND and ctx.user.name.startswith(_COMPONENTS)):
         return
     r = ctx.kind.resource
     namespace = ctx.info.namespace if r.namespaced else ''

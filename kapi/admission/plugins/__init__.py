@@ -23,6 +23,7 @@ from kapi.admission.plugins.devices import DeviceRights, DeviceTaintTimes
 from kapi.admission.plugins.fault_rules import FaultRuleCheck
 from kapi.admission.plugins.in_process import InProcess
 from kapi.admission.plugins.limit_ranger import LimitRanger
+from kapi.admission.plugins.localhost_endpoints import LocalhostEndpoints
 from kapi.admission.plugins.machine_programs import MachinePrograms
 from kapi.admission.plugins.mutating_policy import MutatingPolicies
 from kapi.admission.plugins.namespace_lifecycle import NamespaceLifecycle
@@ -125,6 +126,7 @@ def chain(needs: Needs, switches: PluginSwitches) -> AdmissionChain:
                 CertificateSubjectRestriction(),
                 DefaultIngressClass(cache),
                 DenyServiceExternalIPs(),
+                LocalhostEndpoints(cache),
                 PodTopologyLabels(cache),
                 NodeDeclaredFeatureValidator(cache, needs.gates),
                 PodResizeValidator(cache, needs.gates),

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 
 from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
-from kapi.kinds.localhost import localhost_warnings
 from kapi.kinds.printing import AGE, NONE
 from kapi.kinds.rules import check_ip, check_named_ports, warn_ip
 from kapi.registry.kind import Kind, PrinterColumn
@@ -43,16 +41,6 @@ class EndpointsStrategy(PlainStrategy):
         for subset in obj['subsets']:
             for address in subset.each('addresses', 'notReadyAddresses'):
                 warn_ip(address['ip'])
-
-    def warnings(self, new: Obj, old: Obj | None) -> Iterator[str]:
-        yield from super().warnings(new, old)
-        yield from localhost_warnings(new, old, _addresses)
-
-
-def _addresses(obj: Obj) -> Iterator[str]:
-    for subset in obj.get('subsets') or ():
-        for key in ('addresses', 'notReadyAddresses'):
-            yield from (address.get('ip', '') for address in subset.get(key) or ())
 
 
 def _endpoints(obj: Obj, _now: datetime) -> str:

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from datetime import datetime
 
 from kapi.kinds import formats
 from kapi.kinds.base import BuiltinStrategy, put_defaults
 from kapi.kinds.field import Field, unique
-from kapi.kinds.localhost import localhost_warnings
 from kapi.kinds.printing import AGE, UNSET, text
 from kapi.kinds.rules import PROTOCOLS, check_ip, check_tagged_immutable, warn_ip
 from kapi.registry.kind import Kind, PrinterColumn
@@ -64,16 +62,6 @@ class EndpointSliceStrategy(BuiltinStrategy):
             obj['addressType'].at('spec.addressType').warn('FQDN endpoints are deprecated')
         for address in (address for endpoint in obj['endpoints'] for address in endpoint['addresses']):
             warn_ip(address)
-
-    def warnings(self, new: Obj, old: Obj | None) -> Iterator[str]:
-        yield from super().warnings(new, old)
-        if new.get('addressType') != 'FQDN':
-            yield from localhost_warnings(new, old, _addresses)
-
-
-def _addresses(obj: Obj) -> Iterator[str]:
-    for endpoint in obj.get('endpoints') or ():
-        yield from endpoint.get('addresses') or ()
 
 
 def _endpoint(endpoint: Field, kind: str) -> None:

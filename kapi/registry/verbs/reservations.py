@@ -25,7 +25,7 @@ class Hooks(Protocol):
     def complete(self, new: Obj, old: Obj | None) -> None:
         """Fill in the fields that depend on the server's settings. Raises InvalidObject."""
 
-    async def claim(self, new: Obj, old: Obj | None, *, dry_run: bool, warnings: list[str]) -> list[str]:
+    async def claim(self, new: Obj, old: Obj | None, *, dry_run: bool) -> list[str]:
         """Allocate what the object needs, such as addresses.
 
         Returns the newly reserved keys, to release if the write fails.
@@ -52,8 +52,7 @@ class Reservations:
 
     async def claim(self, new: Obj, old: Obj | None) -> None:
         if self._hooks:
-            a = self._attributes
-            self._claims = await self._hooks.claim(new, old, dry_run=a.dry_run, warnings=a.warnings)
+            self._claims = await self._hooks.claim(new, old, dry_run=self._attributes.dry_run)
 
     async def give_back(self) -> None:
         """Give everything back, because the attempt is known to have failed."""

@@ -113,7 +113,7 @@ async def orchard(api: Any, authority: Any) -> AsyncIterator[SimpleNamespace]:
     server = Orchard(header)
     runner = web.ServerRunner(web.Server(server))
     await runner.setup()
-    await web.TCPSite(runner, '127.0.0.1', 0, ssl_context=tls).start()
+    await web.TCPSite(runner, '127.1.0.1', 0, ssl_context=tls).start()
     ca = base64.b64encode((authority.directory / 'ca.crt').read_bytes()).decode()
     yield SimpleNamespace(server=server, port=runner.addresses[0][1], ca=ca)
     await runner.cleanup()
@@ -123,7 +123,7 @@ async def register(api: Any, orchard: SimpleNamespace) -> None:
     """Create the Service, its endpoints and the APIService, and wait until that is available."""
     meta = {'name': 'orchard-api', 'namespace': 'default'}
     ports = [{'port': 6553, 'protocol': 'TCP', 'targetPort': orchard.port}]
-    subsets = [{'addresses': [{'ip': '127.0.0.1'}], 'ports': [{'port': orchard.port}]}]
+    subsets = [{'addresses': [{'ip': '127.1.0.1'}], 'ports': [{'port': orchard.port}]}]
     assert (
         await api.post('/api/v1/namespaces/default/services', {'metadata': meta, 'spec': {'ports': ports}})
     ).status == 201

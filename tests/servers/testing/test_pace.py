@@ -79,12 +79,12 @@ async def test_the_api_server_learns_of_endpoints_once_a_second_and_caught_up_wa
     await asyncio.sleep(5)
     await a.create(SERVICES, {'spec': {'ports': [{'port': 443}]}})
     await asyncio.sleep(0.1)
-    ready = {'addressType': 'IPv4', 'ports': [{'port': 8443}], 'endpoints': [{'addresses': ['127.0.0.9']}]}
+    ready = {'addressType': 'IPv4', 'ports': [{'port': 8443}], 'endpoints': [{'addresses': ['127.1.0.9']}]}
     await a.create(ENDPOINTSLICES, {'metadata': {'labels': {'kubernetes.io/service-name': a.name}}, **ready})
     await asyncio.sleep(0.1)
     assert address() is None
     await cluster.caught_up()
-    assert address() == 'https://127.0.0.9:8443'
+    assert address() == 'https://127.1.0.9:8443'
 
 
 @PACED

@@ -83,7 +83,8 @@ async def aggregated(world: SimpleNamespace, api: Any, sample: Any) -> AsyncIter
     assert (await api.post('/api/v1/namespaces/default/services', service)).status == 201
     subsets = [{'addresses': [{'ip': '127.0.0.1'}], 'ports': [{'port': sample.port}]}]
     endpoints = {'metadata': {'name': 'sample'}, 'subsets': subsets}
-    assert (await api.post('/api/v1/namespaces/default/endpoints', endpoints)).status == 201
+    manager = await world.user('system:kube-controller-manager')  # a client cannot name localhost
+    assert (await manager.post('/api/v1/namespaces/default/endpoints', endpoints)).status == 201
     await publish(world.server.own, world.config, world.server.env.disk)
     task = tasks.start_detached('apiservices', loop_of(world.server).run())
     spec = {

@@ -110,7 +110,8 @@ async def test_a_refused_event_does_not_keep_other_addresses_from_their_repair(s
 
 async def test_two_services_with_one_address_get_one_event_and_are_left_unchanged(shop: Shop) -> None:
     spec = (await shop.service('web'))['spec']
-    await shop.cache.delete(SERVICE_IP_PREFIX + spec['clusterIP'])
+    for prefix in (SERVICE_IP_PREFIX, SHOWN_IPS):
+        await shop.cache.delete(prefix + spec['clusterIP'])
     await shop.cache.fresh()
     second = await shop.service('second', clusterIP=spec['clusterIP'])
     for _ in range(3):

@@ -54,3 +54,17 @@ async def test_every_stored_kind_that_can_be_listed_can_be_watched(api):
     groups = [g['preferredVersion']['groupVersion'] for g in (await api.get('/apis')).json['groups']]
     resources = [r for g in groups if g != 'metrics.k8s.io/v1' for r in (await api.get(f'/apis/{g}')).json['resources']]
     assert [r['name'] for r in resources if 'list' in r['verbs'] and 'watch' not in r['verbs']] == []
+
+
+async def test_no_service_gets_the_address_of_a_restored_ip_address(api):
+    services = '/api/v1/namespaces/default/services'
+    service = {'metadata': {'name': 'web'}, 'spec': {'clusterIP': '127.96.0.77', 'ports': [{'port': 80}]}}
+    for _ in range(2):
+        assert (await api.post(services, service)).status == 201
+        saved = (await api.get(f'{NETWORKING}/ipaddresses/127.96.0.77')).json
+        await api.delete(f'{services}/web')
+    del saved['metadata']['resourceVersion']
+    assert (await api.post(f'{NETWORKING}/ipaddresses', saved)).status == 201
+    refused = await api.post(services, service)
+    assert refused.status == 422
+    assert 'provided IP is already allocated' in refused.text

@@ -17,7 +17,6 @@ from tests.support.kapi.admission.webhooks import GROUP, RULE, binding, configur
 from tests.support.kapi.crd.fixtures import Custom, acting, definition
 from tests.support.kapi.crd.schemas import INT, RULES, fields
 
-SLICES = '/apis/discovery.k8s.io/v1/namespaces/default/endpointslices'
 SERVICE = {'selector': {'app': 'web'}, 'ports': [{'port': 80}]}
 LONG_SORT = 'lists.range(object.metadata.name == "odd" ? 710 : 700).sort() != []'
 CONTAINS = 'dyn(["a"]).contains("a")'
@@ -40,31 +39,6 @@ def run(serve, tmp_path):
             yield SimpleNamespace(api=await world.user('admin', 'system:masters'), user=world.user, gaps=gaps)
 
     return started
-
-
-def endpoints(name, address):
-    return {'metadata': {'name': name}, 'subsets': [{'addresses': [{'ip': address}], 'ports': [{'port': 80}]}]}
-
-
-def endpoint_slice(name, address):
-    family = 'IPv6' if ':' in address else 'IPv4'
-    return {'metadata': {'name': name}, 'addressType': family, 'endpoints': [{'addresses': [address]}]}
-
-
-@pytest.mark.parametrize(
-    ('path', 'build', 'address', 'kind'),
-    [(f'{CORE}/endpoints', endpoints, '127.0.0.1', 'Endpoints'), (SLICES, endpoint_slice, '::1', 'EndpointSlice')],
-)
-async def test_an_endpoint_at_localhost_is_a_gap_unless_a_controller_wrote_it(run, path, build, address, kind):
-    async with run() as one:
-        manager = await one.user('system:kube-controller-manager', 'system:masters')
-        assert (await manager.post(path, build('copied', address))).status == 201
-        assert (await one.api.patch(f'{path}/copied', {'metadata': {'labels': {'a': 'b'}}})).status == 200
-        assert (await one.api.post(path, build('of-a-pod', '127.64.0.5'))).status == 201
-        assert (await one.api.post(path, build('copied', address))).status == 409
-        assert one.gaps() == {}
-        assert (await one.api.post(f'{path}?dryRun=All', build('web', address))).status == 201
-        assert one.gaps() == {LenientCase.LOCALHOST_ENDPOINT: f'{kind} default/web'}
 
 
 @pytest.mark.parametrize(('release', 'gaps'), [('1.34', [LenientCase.EARLY_KIND]), ('1.36', [])])
@@ -171,18 +145,3 @@ async def test_an_apply_that_scales_a_custom_resource_is_a_gap(run):
         larger = scale | {'spec': {'replicas': 3}}
         assert (await one.api.patch(f'{path}&force=true', larger, 'apply-patch')).status == 200
         assert one.gaps() == {LenientCase.CUSTOM_SCALE_APPLY: 'CronTab default/x'}
-
-
-async def test_a_service_that_takes_a_restored_ip_address_is_a_gap(run):
-    service = {'metadata': {'name': 'web'}, 'spec': SERVICE | {'clusterIP': '127.96.0.77'}}
-    addresses = '/apis/networking.k8s.io/v1/ipaddresses'
-    async with run() as one:
-        for _ in range(2):
-            assert (await one.api.post(f'{CORE}/services', service)).status == 201
-            saved = (await one.api.get(f'{addresses}/127.96.0.77')).json
-            await one.api.delete(f'{CORE}/services/web')
-        assert one.gaps() == {}
-        del saved['metadata']['resourceVersion']
-        assert (await one.api.post(addresses, saved)).status == 201
-        assert (await one.api.post(f'{CORE}/services', service)).status == 201
-        assert one.gaps() == {LenientCase.RESTORED_ADDRESS: 'Service default/web'}
