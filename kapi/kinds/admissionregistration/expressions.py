@@ -25,17 +25,14 @@ CONDITIONS_MAX = 64
 class Expressions:
     """Compiles the expressions of one object.
 
-    An expression that the stored object has may use what new ones must not. With `lenient`, every expression may.
+    An expression that the stored object has may use what new ones must not.
     """
 
-    def __init__(self, obj: Field, *, lenient: bool = False) -> None:
+    def __init__(self, obj: Field) -> None:
         self._stored = set(_texts(obj.old))
-        self._lenient = lenient
         self._changed = obj['spec']['paramKind'].changed or obj['spec']['variables'].changed
         """Whether paramKind or the variables changed. Only then can an update break a stored expression."""
         self._names = {**COMMON_VARIABLES, **({'params': DYN} if obj['spec']['paramKind'].given else {})}
-        if lenient:
-            self._names |= {'params': DYN, 'variables': DYN}
 
     def conditions(self, conditions: Field) -> None:
         conditions.max_items(CONDITIONS_MAX)
@@ -52,17 +49,32 @@ class Expressions:
         for variable in variables:
             declared[variable['name'].text] = self.require(variable['expression'])
 
+    def mutation(self, field: Field) -> None:
+        """Compile the expression of a mutation, which may also build objects and patches."""
+        if field.holding(field.text.strip()).require('expression is not specified'):
+            self.compile(field, also=frozenset({'patches'}))
+
     def require(self, field: Field, *wanted: Type, missing: str | None = None) -> Type:
         detail = f'{field.key} is not specified' if missing is None else missing
         return self.compile(field, *wanted) if field.holding(field.text.strip()).require(detail) else DYN
 
-    def compile(self, field: Field, *wanted: Type, more: Mapping[str, Type] = AUTHORIZER_VARIABLES) -> Type:
-        """Compile the expression in `field` and return its type. Without `wanted`, a result of any type is accepted."""
-        lenient = self._lenient or field.text in self._stored
+    def compile(
+        self,
+        field: Field,
+        *wanted: Type,
+        more: Mapping[str, Type] = AUTHORIZER_VARIABLES,
+        also: frozenset[str] = frozenset(),
+    ) -> Type:
+        """Compile the expression in `field` and return its type. Without `wanted`, a result of any type is accepted.
+
+        more:  further variables.
+        also:  further libraries.
+        """
+        lenient = field.text in self._stored
         try:
             if len(field.text.encode()) > EXPRESSION_BYTES_MAX:
                 raise CompileError(f'the expression exceeds {EXPRESSION_BYTES_MAX} bytes')
-            libraries = STORED if lenient else for_new_expressions(field.gates)
+            libraries = STORED if lenient else for_new_expressions(field.gates) | also
             tree = check(field.text, {**self._names, **more}, libraries)
         except CompileError as e:
             if field.text not in self._stored or self._changed:

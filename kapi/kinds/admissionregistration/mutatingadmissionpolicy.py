@@ -26,7 +26,7 @@ class MutatingAdmissionPolicyStrategy(PolicyStrategy):
             put_defaults(obj['spec'], reinvocationPolicy='Never')
 
     def check(self, obj: Field) -> None:
-        expressions = Expressions(obj, lenient=True)
+        expressions = Expressions(obj)
         self.check_shared(obj, expressions)
         spec = obj['spec']
         spec['reinvocationPolicy'].choice('IfNeeded', 'Never')
@@ -38,7 +38,7 @@ class MutatingAdmissionPolicyStrategy(PolicyStrategy):
                 if name == kind.value and key not in mutation:
                     mutation[key].required(f'must be specified when patchType is {name}')
                 elif name == kind.value:
-                    expressions.require(mutation[key]['expression'])
+                    expressions.mutation(mutation[key]['expression'])
                 elif kind.value in PATCHES and key in mutation:
                     mutation[key].invalid(f'must not be specified when patchType is {kind.value}')
 

@@ -5,9 +5,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from kapi.kinds.admissionregistration.expressions import Expressions
 from kapi.leniency import LenientCase
 from kclient.informer import Informer
 from kcore import tasks
+from kcore.cel.types import DYN
 from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES
 from kubeling.gaps import TEST_CLUSTERS, GapPolicy, GapReport
@@ -84,7 +86,7 @@ def _mutation(expression):
                 'matchConditions': [{'name': 'c', 'expression': _if_odd(CONTAINS)}],
             },
         ),
-        ('mutating', _mutation(_if_odd('math.greatest(1, 2) == 2')) | {'reinvocationPolicy': 'Never'}),
+        ('mutating', _mutation(_if_odd(CONTAINS)) | {'reinvocationPolicy': 'Never'}),
     ],
 )
 async def test_a_policys_call_on_which_kubernetes_fails_is_a_gap_once_it_runs(run, phase, spec):
@@ -145,3 +147,28 @@ async def test_an_apply_that_scales_a_custom_resource_is_a_gap(run):
         larger = scale | {'spec': {'replicas': 3}}
         assert (await one.api.patch(f'{path}&force=true', larger, 'apply-patch')).status == 200
         assert one.gaps() == {LenientCase.CUSTOM_SCALE_APPLY: 'CronTab default/x'}
+
+
+@pytest.mark.parametrize(
+    ('spec', 'why'),
+    [
+        (_mutation('math.abs(1)'), "undeclared reference to 'math'"),
+        (_mutation('[1].contains(1)'), 'no matching overload'),
+        (_mutation('size([1, "a"])'), "expected type 'int' but found 'string'"),
+        (_mutation('params.x'), "undeclared reference to 'params'"),
+        ({'variables': [{'name': 'v', 'expression': 'Object{a: 1}'}]}, "undeclared reference to 'Object'"),
+        ({'matchConditions': [{'name': 'c', 'expression': 'object.x'}]}, 'must evaluate to bool but got dyn'),
+    ],
+)
+async def test_a_mutating_policy_gets_no_new_expression_that_kubernetes_refuses(run, monkeypatch, spec, why):
+    policies = f'{GROUP}/mutatingadmissionpolicies'
+    usual = {'matchConstraints': {'resourceRules': [RULE | {'operations': ['CREATE']}]}, 'reinvocationPolicy': 'Never'}
+    body = {'metadata': {'name': 'p'}, 'spec': usual | _mutation('jsonpatch.escapeKey("a")') | spec}
+    async with run() as one:
+        refused = await one.api.post(policies, body)
+        assert refused.status == 422
+        assert why in refused.json['message']
+        with monkeypatch.context() as older:
+            older.setattr(Expressions, 'compile', lambda *_, **__: DYN)
+            assert (await one.api.post(policies, body)).status == 201
+        assert (await one.api.patch(f'{policies}/p', {'spec': {'failurePolicy': 'Ignore'}})).status == 200
