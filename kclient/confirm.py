@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from kclient.api import Client
 from kclient.errors import Conflict, NotFound, failure
+from kcore.features.choice import RELEASE_PATH, ReleaseChoice, parse
 from kcore.meta.gvk import BadNameError, Resource
 from kcore.meta.objects import Obj, key_of, name_of, namespace_of
 
@@ -45,6 +46,14 @@ async def confirm_absent(client: Client, r: Resource, name: str, namespace: str 
     found = await read(client, r, name, namespace)
     if found is not None:
         raise outdated_error(r, found)
+
+
+async def is_exact(client: Client) -> bool:
+    """Whether the cluster may take the steps of Kubernetes that Kubeling 0.8.0 left out; see `ReleaseChoice`."""
+    try:
+        return parse(ReleaseChoice, await client._json('GET', RELEASE_PATH)).is_exact
+    except NotFound:  # upstream's API server
+        return True
 
 
 def outdated_error(r: Resource, obj: Obj) -> Conflict:

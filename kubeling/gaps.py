@@ -69,7 +69,6 @@ EXPLANATIONS: Mapping[Gap, Explanation] = {
     Gap.CONNECTIONS: Explanation('names or connections worked that fail on Kubernetes'),
     Gap.INGRESS: Explanation('the ingress served what ingress-nginx refuses, or ignored what it enforces'),
     Gap.API_REQUESTS: Explanation('the API server accepted what Kubernetes refuses'),
-    Gap.CONTROLLERS: Explanation("a controller did what Kubernetes' does not"),
 }
 
 

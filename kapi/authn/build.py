@@ -111,7 +111,7 @@ class Authentication:
         return configuration
 
     def _issuers_of(self, configuration: Configuration) -> list[oidc.IdTokens]:
-        return [oidc.IdTokens(rules, self._env, self._proxies) for rules in configuration.jwt]
+        return [oidc.IdTokens(rules, self._env, self._proxies, gates=self._gates) for rules in configuration.jwt]
 
     async def follow_configuration(self) -> NoReturn:
         """Reload `--authentication-config` whenever it changes."""

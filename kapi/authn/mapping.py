@@ -19,12 +19,13 @@ from kapi.authn.user import CREDENTIAL_ID, User
 from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.values import EvalError
+from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 
 
-def user_of(rules: JwtRules, verified: Obj) -> User:
+def user_of(rules: JwtRules, verified: Obj, gates: Gates) -> User:
     """The user of these claims, without the group `system:authenticated`. Raises BadToken."""
-    claims = _Claims(verified)
+    claims = _Claims(verified, gates)
     mappings = rules.claim_mappings
     user = User(
         claims.username(mappings.username),
@@ -36,16 +37,17 @@ def user_of(rules: JwtRules, verified: Obj) -> User:
         if rule.claim:
             claims.require(rule.claim, rule.required_value)
         else:
-            _check(rule, claims.variables, 'claim validation expression')
+            _check(rule, claims.variables, 'claim validation expression', gates)
     for user_rule in rules.user_validation_rules:
         info = {'username': '', 'uid': '', 'groups': [], 'extra': {}} | user.info()
-        _check(user_rule, {'user': info}, 'user info validation rule')
+        _check(user_rule, {'user': info}, 'user info validation rule', gates)
     return user
 
 
 class _Claims:
-    def __init__(self, claims: Obj) -> None:
+    def __init__(self, claims: Obj, gates: Gates) -> None:
         self._claims = claims
+        self._gates = gates
 
     @cached_property
     def variables(self) -> Obj:
@@ -58,7 +60,7 @@ class _Claims:
     def text(self, source: ClaimOrExpression, field: str) -> str:
         if source.expression:
             what = f'{field} claim expression'
-            value = _evaluate(source.expression, self.variables, what)
+            value = _evaluate(source.expression, self.variables, what, self._gates)
             if not isinstance(value, str):
                 raise BadToken(f'oidc: error evaluating {what}: {what} must return a string')
             return value
@@ -101,7 +103,7 @@ class _Claims:
 
     def _strings(self, expression: str, what: str) -> tuple[str, ...]:
         """The result of an expression that gives null, a string or a list of strings. Empty strings are dropped."""
-        value = _evaluate(expression, self.variables, what)
+        value = _evaluate(expression, self.variables, what, self._gates)
         if value is None:
             return ()
         values = value if isinstance(value, list) else [value]
@@ -110,14 +112,14 @@ class _Claims:
         return tuple(filter(None, values))
 
 
-def _check(rule: UserRule, variables: Obj, what: str) -> None:
-    if _evaluate(rule.expression, variables, what) is not True:
+def _check(rule: UserRule, variables: Obj, what: str, gates: Gates) -> None:
+    if _evaluate(rule.expression, variables, what, gates) is not True:
         failure = f"validation expression '{rule.expression}' failed: {rule.message}"
         raise BadToken(f'oidc: error evaluating {what}: {failure}')
 
 
-def _evaluate(expression: str, variables: Obj, what: str) -> Any:
+def _evaluate(expression: str, variables: Obj, what: str, gates: Gates) -> Any:
     try:
-        return Budget().evaluate(expression, variables)
+        return Budget(gates).evaluate(expression, variables)
     except (EvalError, OverBudget, CompileError) as e:
         raise BadToken(f"oidc: error evaluating {what}: expression '{expression}' resulted in error: {e}") from None

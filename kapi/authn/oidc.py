@@ -21,6 +21,7 @@ from kapi.authn.user import User, authenticated
 from kapi.authn.validation import url_complaints
 from kapi.config import OIDC_ALGORITHMS, ApiConfig
 from kcore.env import Env
+from kcore.features.gates import DEFAULT, Gates
 from kcore.network.proxy_choice import ProxyChoice
 from kcore.network.trust import foreign_client
 from kcore.tasks import BadSetting
@@ -34,11 +35,17 @@ class IdTokens:
     """Authenticates the tokens of one issuer."""
 
     def __init__(
-        self, rules: JwtRules, env: Env, proxies: ProxyChoice, algorithms: Sequence[str] = OIDC_ALGORITHMS
+        self,
+        rules: JwtRules,
+        env: Env,
+        proxies: ProxyChoice,
+        algorithms: Sequence[str] = OIDC_ALGORITHMS,
+        gates: Gates = DEFAULT,
     ) -> None:
         """Raises ssl.SSLError for an unusable CA certificate."""
         self.rules = rules
         self._algorithms = algorithms
+        self._gates = gates
         issuer = rules.issuer
         setting = "--oidc-ca-file or the issuer's certificateAuthority"
         credentials = Credentials(foreign_client(issuer.certificate_authority, setting=setting))
@@ -57,7 +64,7 @@ class IdTokens:
             label = standard.claim_names.get(groups)
             if label and standard.claim_sources[label].endpoint:
                 claims = claims | {groups: await self._distributed(groups, standard.claim_sources[label])}
-        return mapping.user_of(self.rules, claims)
+        return mapping.user_of(self.rules, claims, self._gates)
 
     async def _distributed(self, name: str, source: ClaimSource) -> Any:
         """The value of a claim for which a verified token gives a URL. That serves a further token."""

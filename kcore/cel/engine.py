@@ -28,7 +28,7 @@ from kcore.cel.values import (
     UnreadableValue,
 )
 from kcore.features import ungated
-from kcore.features.gates import DEFAULT, Gates
+from kcore.features.gates import LENIENT, Gates
 
 CALL_COST_MAX = 1_000_000
 """The cost limit of one evaluation, in cel-go's units: 1 for an access or a simple call."""
@@ -44,7 +44,7 @@ class OverBudget(Exception):
 class Budget:
     """The remaining cost budget of a series of evaluations."""
 
-    def __init__(self, gates: Gates = DEFAULT) -> None:
+    def __init__(self, gates: Gates = LENIENT) -> None:
         self.gates = gates
         self.left = BUDGET
         self.extras: set[tuple[str, str]] = set()
@@ -53,7 +53,7 @@ class Budget:
     def warnings(self) -> list[str]:
         """Warnings about the calls so far on which this release of Kubernetes would fail.
 
-        The checker cannot see these calls where their arguments are `dyn`, and lets stored expressions keep them.
+        Only a cluster with lenient CEL makes such calls, because its stored expressions may need them.
         """
         lacking = sorted(name for library, name in self.extras if library not in libraries_of_release(self.gates))
         return [f'Kubernetes {self.gates.release} fails on this use of {name}()' for name in dict.fromkeys(lacking)]
@@ -280,9 +280,12 @@ def _call(name: str, parts: list[Step], price: Callable[..., int] | None) -> Ste
         given = [part(f) for part in parts]
         overload = implementation(name, *map(type, given))
         if overload.library in NOT_EVERYWHERE:
-            f.budget.extras.add((overload.library, name))
+            if f.budget.gates.has_lenient_cel:
+                f.budget.extras.add((overload.library, name))
+            elif overload.library not in libraries_of_release(f.budget.gates):
+                raise NoOverload
             if name in {'sort', 'distinct'}:
-                _note_comparisons(f, name, given[0])
+                _charge_comparisons(f, name, given[0])
         f.left -= 1 if price is None else price(*given)
         if f.left < 0:
             raise OverBudget
@@ -291,10 +294,15 @@ def _call(name: str, parts: list[Step], price: Callable[..., int] | None) -> Ste
     return run
 
 
-def _note_comparisons(f: _Frame, name: str, items: list[Any]) -> None:
-    """Note a call that exceeds upstream's cost limit, because upstream charges it for each pair of the items."""
+def _charge_comparisons(f: _Frame, name: str, items: list[Any]) -> None:
+    """Charge a call for each pair of the items, as upstream does. Lenient CEL only notes if that exceeds the limit."""
     factor = 2.1 if items and isinstance(items[0], str | bytes) else 2
-    if factor * len(items) ** 2 > f.left:
+    price = int(factor * len(items) ** 2)
+    if not f.budget.gates.has_lenient_cel:
+        f.left -= price
+        if f.left < 0:
+            raise OverBudget
+    elif price > f.left:
         f.budget.extras.add(('extras', name))
 
 
@@ -344,7 +352,7 @@ def _loop(e: Expr, parts: list[Step]) -> Step:
             found = _fold(e.word, f, rounds, body)
             if e.word != 'sortBy':
                 return found
-            _note_comparisons(f, e.word, found)
+            _charge_comparisons(f, e.word, found)
             return sorted_by(_list(over), found)
         finally:
             f.names = outer

@@ -25,7 +25,7 @@ _ACCEPTED = {
 STORED = _ALWAYS | _ACCEPTED.keys() | {'patches', 'extras'}
 """The libraries for stored expressions, including that of mutating policies and `kcore.cel.library.extras`."""
 NOT_EVERYWHERE = frozenset({'extras', *_EVALUATED})
-"""The libraries that some release of Kubernetes does not evaluate. We evaluate all."""
+"""The libraries that some release of Kubernetes does not evaluate. Lenient CEL evaluates all."""
 
 
 def for_new_expressions(gates: Gates) -> frozenset[str]:

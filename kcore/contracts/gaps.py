@@ -48,6 +48,7 @@ class Gap(StrEnum):
     INGRESS = 'ingress'
     API_REQUESTS = 'api-requests'
     CONTROLLERS = 'controllers'
+    """Nothing records this one any more. Stored files and lists of accepted gaps have its name."""
     BUILT_IN_FEATURES = 'built-in-features'
     """A real cluster can have these too. So a summary names them, and no run fails for them."""
 

@@ -40,16 +40,21 @@ class ReleaseChoice:
     runtime_config: tuple[str, ...] = ()
     is_inherited: bool = False
     """Whether the cluster is older than this record. It keeps the kinds that Kubeling served ahead of Kubernetes."""
+    is_exact: bool = False
+    """False for a cluster that Kubeling 0.8.0 or earlier has created. What it has stored may rely on two leniencies:
+    CEL evaluates more than on Kubernetes, and a reference with its owner's uid and a wrong name keeps the dependent.
+    """
 
     @property
     def gates(self) -> Gates:
         """The feature gates that result from the release and the settings. Raises BadSetting."""
-        return gates_of(self.release, self.feature_gates)
+        gates = gates_of(self.release, self.feature_gates)
+        return gates if self.is_exact else replace(gates, has_lenient_cel=True)
 
     @staticmethod
     def of(requested: RequestedChoice) -> ReleaseChoice:
         """The release, gates and APIs of a new cluster with the requested settings. Raises BadSetting."""
-        return ReleaseChoice(f'1.{OLDEST_RELEASE}').after(
+        return ReleaseChoice(f'1.{OLDEST_RELEASE}', is_exact=True).after(
             replace(requested, release=requested.release or DEFAULT.release)
         )
 
@@ -66,7 +71,8 @@ class ReleaseChoice:
         stored = self.feature_gates if minor == minor_of(self.release) else ()  # a cluster must start as it is stored
         try:
             refuse_removed(f'1.{minor}', (setting for setting in settings if setting not in stored))
-            return ReleaseChoice(gates_of(f'1.{minor}', settings).release, settings, apis, self.is_inherited)
+            release = gates_of(f'1.{minor}', settings).release
+            return replace(self, release=release, feature_gates=settings, runtime_config=apis)
         except BadSetting as e:
             if requested.feature_gates is None:
                 raise BadSetting(f"{e}. The cluster has {','.join(settings)}; give another list, or ''") from None

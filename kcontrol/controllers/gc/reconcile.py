@@ -11,7 +11,7 @@ from typing import NoReturn
 
 import structlog
 
-from kclient.confirm import read
+from kclient.confirm import is_exact, read
 from kclient.discovery import Discovery, discover
 from kclient.errors import ClientError, Conflict, Invalid, NotFound
 from kclient.informer import Informer
@@ -22,7 +22,6 @@ from kcontrol.controllers.gc import graph as g
 from kcontrol.controllers.gc.orphans import Orphans
 from kcontrol.figures import GC_SYNC_ERRORS
 from kcore import routine
-from kcore.contracts.gaps import Gap
 from kcore.contracts.pace import KUBERNETES_PACE, NEW_KIND
 from kcore.meta.gvk import CRDS, Resource
 from kcore.meta.objects import Obj, uid_of
@@ -50,10 +49,6 @@ REST_PER_KIND_S = 0.002
 VERBS = ('delete', 'list', 'watch')
 # Events never own and are never owned, and there are many of them.
 IGNORED = frozenset({'events', 'events.events.k8s.io'})
-MISNAMED_OWNER = (
-    "An owner reference has its owner's uid, but another name or kind. Kubernetes deletes this object; "
-    'copy all fields of the reference from the owner.'
-)
 
 
 @loop('gc')
@@ -186,9 +181,10 @@ class Collector:
         owner = self.graph.nodes.get(str(ref['uid']))
         if owner is None or owner.namespace not in ('', node.namespace):
             return await self._state_of_unseen(node, ref)
-        is_misnamed = ref.get('name') != owner.name or ref.get('kind') != owner.resource.kind
-        if is_misnamed and self._found.find(str(ref.get('apiVersion')), str(ref.get('kind'))):
-            self._c.record_gap(Gap.CONTROLLERS, MISNAMED_OWNER, node.resource, g.object_of(node))
+        named = self._found.find(str(ref.get('apiVersion')), str(ref.get('kind')))
+        is_misnamed = named and (named.qualified, ref.get('name')) != (owner.resource.qualified, owner.name)
+        if named and is_misnamed and (node.namespace or not named.namespaced) and await is_exact(self._c.client):
+            return await self._read_state(named, node.namespace, str(ref.get('name')), owner.uid)
         if not owner.foreground:
             return 'solid'
         # A second deletion may have changed the owner's policy to Orphan.

@@ -1,4 +1,4 @@
-"""Functions that Kubernetes does not enable. Stored rules and policies may call them.
+"""Functions that Kubernetes does not enable. The rules and policies of a cluster with lenient CEL may call them.
 
 Source: cel-go ext/{math,encoders}.go.
 """

@@ -1,4 +1,4 @@
-"""What a run reports of the API server's permissions, of the controllers, and of built-in features."""
+"""What a run reports of the API server's permissions, and of built-in features."""
 
 import pytest
 
@@ -47,26 +47,6 @@ def pod_with_claim(**spec):
 async def status_of_get(cluster, path, headers):
     async with await cluster.client.request('GET', path, headers=headers) as response:
         return response.status
-
-
-@pytest.mark.parametrize(
-    ('mistake', 'subject'),
-    [
-        ({'name': 'other'}, 'ConfigMap default/dependent'),
-        ({'kind': 'Secret'}, 'ConfigMap default/dependent'),
-        ({'apiVersion': 'a.test/v1', 'kind': 'Unserved'}, None),
-        ({}, None),
-    ],
-)
-async def test_a_dependent_that_misnames_its_owner_is_kept_and_is_a_gap(cluster, mistake, subject):
-    [owner] = await cluster.apply(manifest('v1', 'ConfigMap', 'owner'))
-    await cluster.caught_up()
-    reference = {'apiVersion': 'v1', 'kind': 'ConfigMap', 'name': 'owner', 'uid': owner['metadata']['uid']}
-    dependent = manifest('v1', 'ConfigMap', 'dependent')
-    dependent['metadata']['ownerReferences'] = [reference | mistake]
-    await cluster.apply(dependent)
-    await cluster.never('configmap/dependent', 'deleted', within='1m')
-    assert_reported(cluster, 'controllers', subject)
 
 
 @pytest.mark.parametrize(

@@ -52,9 +52,11 @@ def test_a_component_takes_what_it_knows_of_a_later_or_an_earlier_servers_gates(
 def test_a_request_changes_only_what_it_names():
     chosen = ReleaseChoice.of(RequestedChoice('v1.33.4', ('PodLevelResources=false',), ('batch/v1=false',)))
     moved = chosen.after(RequestedChoice('1.35'))
-    assert moved == ReleaseChoice('1.35', ('PodLevelResources=false',), ('batch/v1=false',))
+    assert moved == ReleaseChoice('1.35', ('PodLevelResources=false',), ('batch/v1=false',), is_exact=True)
     assert not moved.gates.is_enabled('PodLevelResources')
-    assert moved.after(RequestedChoice(feature_gates=())) == ReleaseChoice('1.35', (), ('batch/v1=false',))
+    assert moved.after(RequestedChoice(feature_gates=())) == ReleaseChoice(
+        '1.35', (), ('batch/v1=false',), is_exact=True
+    )
     assert ReleaseChoice.of(RequestedChoice()).gates is DEFAULT
     assert INHERITED_RELEASE.after(RequestedChoice('1.34')).is_inherited
 

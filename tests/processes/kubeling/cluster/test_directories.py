@@ -304,7 +304,7 @@ def test_a_new_cluster_takes_its_release_from_the_users_file_and_never_moves_dow
     assert 'no gate "Teleport"' in kctl(f'{start} --feature-gates Teleport=true').err
     assert not (data / 'cluster.json').exists()
     assert kctl(start).flags
-    assert release.known(Layout(data), ENV) == ReleaseChoice('1.35', ('EnvFiles=false',))
+    assert release.known(Layout(data), ENV) == ReleaseChoice('1.35', ('EnvFiles=false',), is_exact=True)
     assert 'cannot move down to 1.34' in kctl(f'{start} --kubernetes-version 1.34').err
     assert kctl(f'{start} --kubernetes-version 1.36').flags
     requested = request_file(Layout(data).release_file)

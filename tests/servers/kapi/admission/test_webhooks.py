@@ -251,7 +251,11 @@ ASKING = "authorizer.path('/').check('get').allowed()"
     (["request.subResource == ''"], {}, 'Deny', (422, 'no such key: subResource')),
     ([' && '.join([ASKING] * 3)], {}, 'Deny', (422, 'cost limit exceeded')),
     (['true'], {'paramKind': {'apiVersion': 'v1', 'kind': 'Nothing'}}, 'Warn', (422, 'failed to configure policy')),
-    (["!object.data.contains('x')"], {}, 'Deny', (201, 'Kubernetes 1.37 fails on this use of contains()')),
+    (["!object.data.contains('x')"], {}, 'Deny', (422, 'no such overload')),
+    (['lists.range(700).sort() != []'], {}, 'Deny', (201, '')),
+    (['lists.range(710).sort() != []'], {}, 'Deny', (422, 'cost limit exceeded')),
+    (['lists.range(710).distinct() != []'], {}, 'Deny', (422, 'cost limit exceeded')),
+    (['lists.range(710).sortBy(n, n) != []'], {}, 'Deny', (422, 'cost limit exceeded')),
 ])  # fmt: skip
 async def test_a_policy_handles_errors_as_upstream_does(
     api: Any, sources: Any, more: Any, action: str, outcome: Any

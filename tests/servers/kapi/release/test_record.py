@@ -53,7 +53,7 @@ async def test_a_running_server_and_its_clients_follow_a_move(authority, env, tm
             assert [await put(client, {'release': release}) for release in (1.35, '1.99', '1.35')] == [400, 400, 200]
             await until(lambda: terms == [gates_of('1.33'), gates_of('1.35')])
             assert await client.get(CONFIGMAPS, 'kept', 'default') == made
-            assert load(env.disk, file, ReleaseChoice) == ReleaseChoice('1.35')
+            assert load(env.disk, file, ReleaseChoice) == ReleaseChoice('1.35', is_exact=True)
             async with await client.request('GET', '/metrics') as response:
                 metrics = await response.text()
             assert 'kubernetes_feature_enabled{name="ImageVolume"} 1.0' in metrics

@@ -18,10 +18,16 @@ from tests.support.kapi.admission.pods import CORE
 from tests.support.kapi.admission.webhooks import GROUP, RULE, binding, configuration, install
 from tests.support.kapi.crd.fixtures import Custom, acting, definition
 from tests.support.kapi.crd.schemas import INT, RULES, fields
+from tests.support.older_cluster import create_as_0_8_0
 
 SERVICE = {'selector': {'app': 'web'}, 'ports': [{'port': 80}]}
 LONG_SORT = 'lists.range(object.metadata.name == "odd" ? 710 : 700).sort() != []'
 CONTAINS = 'dyn(["a"]).contains("a")'
+
+
+@pytest.fixture
+def older(monkeypatch):
+    create_as_0_8_0(monkeypatch)
 
 
 @pytest.fixture
@@ -89,7 +95,7 @@ def _mutation(expression):
         ('mutating', _mutation(_if_odd(CONTAINS)) | {'reinvocationPolicy': 'Never'}),
     ],
 )
-async def test_a_policys_call_on_which_kubernetes_fails_is_a_gap_once_it_runs(run, phase, spec):
+async def test_a_policys_call_on_which_kubernetes_fails_is_a_gap_once_it_runs(older, run, phase, spec):
     body = {
         'metadata': {'name': 'p'},
         'spec': {'matchConstraints': {'resourceRules': [RULE | {'operations': ['CREATE']}]}, **spec},
@@ -101,7 +107,7 @@ async def test_a_policys_call_on_which_kubernetes_fails_is_a_gap_once_it_runs(ru
         await _only_the_odd_map_is_a_gap(one)
 
 
-async def test_such_a_call_in_a_webhooks_condition_is_a_gap(run, authority):
+async def test_such_a_call_in_a_webhooks_condition_is_a_gap(older, run, authority):
     never = {'name': 'c', 'expression': f'!({_if_odd(CONTAINS)})'}
     async with run() as one:
         await install(one.api, 'validating', configuration(authority, 1, matchConditions=[never]))
@@ -122,7 +128,7 @@ async def _only_the_odd_map_is_a_gap(one):
         (INT | {RULES: [{'rule': CONTAINS}]}, LenientCase.CEL_CALL),
     ],
 )
-async def test_a_field_that_kubernetes_cannot_check_is_a_gap_once_it_has_a_value(run, odd, case):
+async def test_a_field_that_kubernetes_cannot_check_is_a_gap_once_it_has_a_value(older, run, odd, case):
     async with run(kubernetes_version='1.34') as one:
         custom = Custom(one.api)
         items = fields(odd=odd, plain=INT | {'maximum': 2**63 - 1024})

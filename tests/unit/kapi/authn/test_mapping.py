@@ -7,13 +7,14 @@ from kapi.authn.identity import BadToken
 from kapi.authn.mapping import user_of
 from kapi.authn.user import CREDENTIAL_ID
 from kcore import gostruct
+from kcore.features.gates import DEFAULT
 
 BY_VALUE = {'expression': 'claims.value'}
 
 
 def mapped(claims, **mappings):
     rules = gostruct.read(JwtRules, {'claimMappings': {'username': {'claim': 'sub'}, **mappings}})
-    return user_of(rules, {'sub': 'ada', **claims})
+    return user_of(rules, {'sub': 'ada', **claims}, DEFAULT)
 
 
 @pytest.mark.parametrize('field', ['username', 'uid'])
@@ -52,3 +53,8 @@ def test_an_expression_gives_groups_and_extra_values_without_the_empty_ones(valu
 @pytest.mark.parametrize(('token_id', 'extra'), [('a1', {CREDENTIAL_ID: ('JTI=a1',)}), ('', {}), (7, {})])
 def test_only_a_token_id_with_a_text_becomes_the_credential_id(token_id, extra):
     assert mapped({'jti': token_id}).extra == extra
+
+
+def test_contains_fails_on_a_claim_that_is_a_list():
+    with pytest.raises(BadToken, match='no such overload'):
+        mapped({'value': ['a']}, uid={'expression': "string(claims.value.contains('a'))"})
