@@ -6,14 +6,14 @@ Source: apiserver pkg/cel/common/{schemas,values}.go.
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from functools import lru_cache, partial
 from typing import Any
 
 from kapi.cel.decls import Decl
 from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, SchemaProps, WholeFloat, child_schema
-from kcore.cel.library.times import duration, timestamp
+from kcore.cel.library.times import Timestamp, duration, timestamp
 from kcore.cel.names import RESERVED_WORDS, escape
 from kcore.cel.types import STRING, Type, list_of, map_of
 from kcore.cel.values import EvalError, IncomparableList, UnorderedList, UnreadableValue, WithNulls, equality_key
@@ -21,12 +21,8 @@ from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.formats import go_duration
 
-_FORMATS: Mapping[str, Callable[[str], Any]] = {
-    'date-time': lambda text: timestamp(text.upper()),
-    'date': lambda text: timestamp(f'{text}T00:00:00Z'),
-    'duration': lambda text: duration(go_duration(text)),
-    'byte': base64.b64decode,
-}
+_URL_BASE64 = re.compile(r'(?:[\w-]{4})*+(?:[\w-]{2}==|[\w-]{3}=)?', re.ASCII)
+_WITHOUT_ZONE = re.compile(r'.*T[0-9:.,]+')
 _UNHASHABLE: Mapping[type, str] = {dict: 'map[string]interface {}', list: '[]interface {}', bytes: '[]uint8'}
 """Go's names of the types that cannot be the keys of its maps."""
 
@@ -37,6 +33,45 @@ class _NoInteger(UnreadableValue):
 
 class _NoIntOrString(UnreadableValue):
     error = 'invalid data, expected XIntOrString value to be either a string or integer'
+
+
+def _date_time(text: str) -> Timestamp:
+    """Unlike the check of the format, this needs a capital T and Z, and no zone."""
+    return timestamp(f'{text}Z' if _WITHOUT_ZONE.fullmatch(text) else text or '1970-01-01T00:00:00Z')
+
+
+def _bytes(text: str) -> bytes:
+    """Upstream checks the format in the standard alphabet, but decodes that of URLs. So `+` and `/` fail."""
+    letters = re.sub('[\r\n]', '', text)
+    if not _URL_BASE64.fullmatch(letters):
+        raise ValueError('illegal base64 data')
+    return base64.urlsafe_b64decode(letters)
+
+
+def _unreadable(what: str) -> UnreadableValue:
+    value: UnreadableValue = type('Unparsed', (UnreadableValue,), {'error': f'Invalid {what}'})()
+    return value
+
+
+_FORMATS: Mapping[str, Callable[[str], Any]] = {
+    'date-time': _date_time,
+    'date': lambda text: timestamp(f'{text}T00:00:00Z'),
+    'duration': lambda text: duration(go_duration(text)),
+    'byte': _bytes,
+}
+_LENIENT_FORMATS = {**_FORMATS, 'date-time': lambda text: timestamp(text.upper()), 'byte': base64.b64decode}
+_UNPARSED = {name: _unreadable(name if name == 'duration' else f'{name} formatted string') for name in _FORMATS}
+
+
+def _formatted(name: str, text: str, gates: Gates) -> Any:
+    """The value of a string with a format. If it cannot be parsed, a rule that uses it fails.
+
+    Such an error is not ratcheted. So lenient CEL keeps the string, with which a stored object can still be updated.
+    """
+    try:
+        return (_LENIENT_FORMATS if gates.has_lenient_cel else _FORMATS)[name](text)
+    except (EvalError, ValueError):
+        return text if gates.has_lenient_cel else _UNPARSED[name]
 
 
 def type_of_decl(decl: Decl, name: str = 'selfType') -> Type:
@@ -63,10 +98,7 @@ def to_cel(props: SchemaProps | None, value: Any, made: dict[tuple[int, int], An
     if props is None:
         return value
     if isinstance(value, str):
-        if props.get('format') in _FORMATS:
-            with suppress(EvalError, ValueError):  # stored before the format was declared; a rule that uses it fails
-                return _FORMATS[props['format']](value)
-        return value
+        return _formatted(props['format'], value, gates) if props.get('format') in _FORMATS else value
     if not isinstance(value, dict | list):
         if type(value) is WholeFloat:
             return _NoIntOrString() if props.get(INT_OR_STRING) else _NoInteger()

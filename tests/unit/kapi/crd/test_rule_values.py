@@ -11,7 +11,7 @@ from kapi.crd.conversion import Renaming
 from kapi.crd.definition import build
 from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE_UNKNOWN
 from kapi.storage.codec import clone
-from kcore.features.gates import gates_of
+from kcore.features.gates import DEFAULT, LENIENT, gates_of
 from kcore.meta.objects import Obj
 from tests.support.kapi.crd.fixtures import definition
 from tests.support.kapi.crd.schemas import INT, RULES, STR, fields
@@ -99,3 +99,46 @@ def test_a_rule_on_untyped_values_is_refused_at_their_default():
     }
     (error,) = check_schema(fields(m=untyped), 'schema')
     assert (error.field, error.cause) == ('schema.properties[m].default', 'FieldValueInvalid')
+
+
+def errors_of_stored(form: str, value: str, rule: str, gates: Any) -> str:
+    """The errors of an update that keeps a value, which may have been stored before its format was declared."""
+    schema = fields(v=STR | {'format': form, 'maxLength': 40}, n=INT) | {RULES: [{'rule': rule}]}
+    (version,) = build(definition(schema), Renaming(), gates)
+    before, after = (version.schema.conform(clone(thing({'v': value, 'n': n})), 'Ignore')[0] for n in (1, 2))
+    return ''.join(error.message for error in version.kind.strategy.validate(after, before))
+
+
+@pytest.mark.parametrize('rule', ['self.v >= oldSelf.v', 'has(self.v)', '[self.v] == [oldSelf.v]'])
+@pytest.mark.parametrize(
+    ('form', 'value'),
+    [
+        ('date-time', '2020-01-02 03:04:05'),
+        ('date-time', '2020-01-02t03:04:05z'),
+        ('date-time', '2020-01-02T03:04:05x1Z'),
+        ('date-time', '2020-01-02T03:04:05+25:00'),
+        ('date-time', '2020-01-02T03:04:05+01:61'),
+        ('date', '2.1.2020'),
+        ('duration', 'long'),
+        ('byte', 'a/b+'),
+        ('byte', 'YQ'),
+        ('byte', 'Y Q=='),
+    ],
+)
+def test_a_rule_fails_on_a_string_that_it_cannot_parse_unless_the_cluster_is_older(form, value, rule):
+    assert f'Invalid {form}' in errors_of_stored(form, value, rule, DEFAULT)
+    assert errors_of_stored(form, value, rule, LENIENT) == ''
+
+
+@pytest.mark.parametrize(
+    ('form', 'value', 'meaning'),
+    [
+        ('date-time', '2020-01-02T04:04:05,5+01:00', "timestamp('2020-01-02T03:04:05.5Z')"),
+        ('date-time', '2020-01-02T03:04:05', "timestamp('2020-01-02T03:04:05Z')"),
+        ('date', '2020-01-02', "timestamp('2020-01-02T00:00:00Z')"),
+        ('duration', '2 days', "duration('48h')"),
+        ('byte', 'YWJjYQ==', "b'abca'"),
+    ],
+)
+def test_a_rule_reads_a_string_by_its_format(form, value, meaning):
+    assert errors_of_stored(form, value, f'self.v == {meaning}', DEFAULT) == ''
