@@ -15,6 +15,7 @@ from kapi.authz.configuration import Entries
 from kapi.authz.fixed import AlwaysAllow, AlwaysDeny, Masters
 from kapi.authz.node import NodeAuthorizer
 from kapi.authz.rbac import Rbac
+from kapi.authz.simulator import SimulatorReads
 from kapi.authz.union import Authorizer, Authorizers
 from kapi.authz.webhook import WebhookAuthorizer
 from kapi.config import ApiConfig
@@ -40,12 +41,13 @@ class Authorization:
         self._gates = gates
         self._proxies = proxies
         self.rbac = Rbac(cache, aggregates=config.pace != KUBERNETES_PACE)
+        nodes = NodeAuthorizer(cache, gates)
         self._built_in: dict[str, tuple[Authorizer, ...]] = {
             'AlwaysAllow': (AlwaysAllow(),),
             'AlwaysDeny': (AlwaysDeny(),),
-            'Node': (NodeAuthorizer(cache, gates),),
+            'Node': (nodes,),
             # The components' built-in permissions stand in for their roles, so an earlier webhook can deny them too.
-            'RBAC': (Components(), self.rbac, ComponentProbes()),
+            'RBAC': (Components(), self.rbac, ComponentProbes(), SimulatorReads(cache, nodes.graph)),
         }
         path = config.authorization_config
         parse = partial(configuration.parse, gates=gates)

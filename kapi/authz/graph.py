@@ -14,6 +14,7 @@ from kapi.storage.cache import Cache
 from kapi.storage.entries import CacheEntry
 from kapi.storage.follower import ChangeFollower
 from kcore.contracts.localvolumes import LOCALVOLUMES
+from kcore.contracts.simulation import SIMULATOR_USER, node_number
 from kcore.meta.objects import Obj, annotations_of, spec_of, status_of
 from kcore.meta.podrefs import named_in
 
@@ -22,6 +23,8 @@ Vertex = tuple[str, str]
 Edge = tuple[Vertex, Vertex]
 MIRROR_ANNOTATION = 'kubernetes.io/config.mirror'
 VOLUMES = '/registry/persistentvolumes/'
+SIMULATOR_READS = ('configmaps', 'secrets')
+"""For these resources, the simulator's user name stands for all simulated nodes."""
 CSI_SECRETS = ('nodeStageSecretRef', 'nodePublishSecretRef', 'nodeExpandSecretRef')
 """The Secrets that a node hands to a CSI driver. The others are for the driver's controller."""
 
@@ -88,6 +91,8 @@ def _pod_edges(pod: Obj) -> Iterator[Edge]:
         namespace = pod['metadata'].get('namespace', '')
         for resource, name in _needed_by(pod):
             yield (node, resource), (namespace, name)
+            if resource in SIMULATOR_READS and node_number(node):
+                yield (SIMULATOR_USER, resource), (namespace, name)
 
 
 def _needed_by(pod: Obj) -> Iterator[tuple[str, str]]:

@@ -51,7 +51,7 @@ class NodeAuthorizer:
     def __init__(self, cache: Cache, gates: Gates) -> None:
         self._cache = cache
         self._gates = gates
-        self._graph = NodeGraph(cache)
+        self.graph = NodeGraph(cache)
         self._special: dict[tuple[str, str], Callable[[AccessRequest, str], Awaitable[Decision]]] = {
             ('', 'pods'): self._pod,
             ('', 'secrets'): self._read,
@@ -107,7 +107,7 @@ class NodeAuthorizer:
         is_needed = configures_dns or (a.namespace, a.name) == ('kube-public', 'cluster-info')
         if not (is_needed and a.verb in READ and not a.subresource):
             return await self._read(a, node)
-        return ALLOW if await self._graph.leads(node, a.resource, a.namespace, a.name) else AS_AGENT
+        return ALLOW if await self.graph.leads(node, a.resource, a.namespace, a.name) else AS_AGENT
 
     async def _read(self, a: AccessRequest, node: str) -> Decision:
         if a.verb not in READ:
@@ -176,10 +176,10 @@ class NodeAuthorizer:
         """Allow the request if a pod of the node needs its object."""
         if not a.name:
             return _unrelated(a, node)
-        if await self._graph.leads(node, a.resource, a.namespace, a.name):
+        if await self.graph.leads(node, a.resource, a.namespace, a.name):
             return ALLOW
         await self._cache.fresh()  # the pod may have been bound a moment ago, through another API server
-        return ALLOW if await self._graph.leads(node, a.resource, a.namespace, a.name) else _unrelated(a, node)
+        return ALLOW if await self.graph.leads(node, a.resource, a.namespace, a.name) else _unrelated(a, node)
 
 
 async def _lease(a: AccessRequest, node: str) -> Decision:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 from kcore.contracts.clusterdns import CLUSTER_DOMAIN
@@ -16,6 +17,7 @@ from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj, annotations_of, is_pod_finished, status_of, uid_of
 from kcore.meta.times import format_time, parse_time
 from knode.fleet.container import SANDBOX, Container
+from knode.fleet.references import Need, References, of_variables, of_volumes
 from knode.node.addresses import AddressPool
 from knode.pods import impossible, sizes
 from knode.pods.deadline import DEADLINE_EXCEEDED
@@ -38,6 +40,11 @@ from knode.pods.restarts import with_restart_round
 from knode.pods.status import TERMINAL_PHASES, PodPlacement, pod_status
 from knode.pods.statuses import StatusQueue
 
+RECHECK_S = 10.0
+"""How often a pod looks again for a missing ConfigMap or Secret."""
+_VOLUMES = ''
+"""The name of the check of a pod's volumes. Other checks have the name of their container."""
+
 
 @dataclass(frozen=True, slots=True)
 class Site:
@@ -48,6 +55,7 @@ class Site:
     host_ips: tuple[str, ...]
     addresses: AddressPool
     gaps: GapRecorder
+    references: References
     gates: Gates = DEFAULT
     """The cluster's gates. The simulator restarts when they change."""
 
@@ -70,7 +78,9 @@ class Life:
         self._timer: asyncio.Handle | None = None
         self._containers: dict[str, Container] = {}
         self._waits: dict[str, WaitingReason] = {}
-        """Why containers can never be started, by name."""
+        """Why containers cannot be started, by name."""
+        self._checks: dict[str, str | None] = {}
+        """The problem that each check of ConfigMaps and Secrets has found, until it is used; None while it runs."""
         site.addresses.adopt(uid_of(pod), self._address)
         self._follow_spec()
 
@@ -174,7 +184,7 @@ class Life:
         site = self._site
         match action:
             case OpenSandbox():
-                self._open_sandbox()
+                self._open_sandbox(view.now)
             case CloseSandbox():
                 site.addresses.release(uid_of(self.pod))
                 self._sandbox = ''
@@ -191,12 +201,14 @@ class Life:
                 return False
         return True
 
-    def _open_sandbox(self) -> None:
+    def _open_sandbox(self, now: float) -> None:
         site = self._site
         spec = self.pod['spec']
         why = impossible.volume_error(spec) or impossible.sandbox_error(self.pod, CLUSTER_DOMAIN)
         if why:  # these nodes emit no events, so the status tells the cause
             self._waits = dict.fromkeys(self._containers, WaitingReason(CONTAINER_CREATING, why, retry_at=math.inf))
+            return
+        if not self._has(_VOLUMES, [*of_volumes(self.pod)], CONTAINER_CREATING, now):
             return
         self._address = site.host_ips[0] if spec.get('hostNetwork') else site.addresses.take(uid_of(self.pod))
         self._sandbox = SANDBOX
@@ -208,8 +220,37 @@ class Life:
         if why:
             self._waits[name] = WaitingReason('CreateContainerConfigError', why, retry_at=math.inf)
             return True
+        if not self._has(name, [*of_variables(self.pod, action.container)], 'CreateContainerConfigError', view.now):
+            return True
         self._site.gaps.record(Gap.SIMULATED_PODS, self.pod)
         return self._containers[name].start(action, view.spec, view.now)
+
+    def _has(self, check: str, needs: Collection[Need], reason: str, now: float) -> bool:
+        """Whether a check has just found the needed objects. If not, its containers wait, for it or for the objects."""
+        if not needs:
+            return True
+        if check not in self._checks:
+            self._checks[check] = None
+            self._site.references.check(needs, partial(self._checked, check))
+        why = self._checks[check]
+        if why is not None:
+            del self._checks[check]
+        for name in self._held_by(check):
+            before = self._waits.pop(name, WaitingReason(CONTAINER_CREATING, ''))
+            if why is None:
+                self._waits[name] = replace(before, retry_at=math.inf)
+            elif why:
+                self._waits[name] = WaitingReason(reason, why, retry_at=now + RECHECK_S)
+        return why == ''
+
+    def _checked(self, check: str, problem: str) -> None:
+        self._checks[check] = problem
+        for name in self._waits.keys() & self._held_by(check):
+            self._waits[name] = replace(self._waits[name], retry_at=0.0)
+        self._wake()
+
+    def _held_by(self, check: str) -> Collection[str]:
+        return self._containers.keys() if check == _VOLUMES else (check,)
 
     def _place(self) -> PodPlacement:
         addresses = self._site.addresses.addresses_of(self._address)

@@ -25,6 +25,7 @@ from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, name_of, status_of, uid_of
 from knode.fleet.life import Life, Site
 from knode.fleet.objects import UNREACHABLE, host_ips, state_of
+from knode.fleet.references import References
 from knode.node.addresses import AddressPool
 from knode.pods.admission import judge_admission
 from knode.pods.model import PodFailure
@@ -36,12 +37,10 @@ BY_NODE = 'node'
 
 
 class _Node:
-    def __init__(
-        self, obj: Obj, env: Env, statuses: StatusQueue, gates: Gates, *, gaps: GapRecorder, unfit: WorkQueue[str]
-    ) -> None:
+    def __init__(self, obj: Obj, site: Site, unfit: WorkQueue[str]) -> None:
         self.obj = obj
         self._unfit = unfit
-        self._site = Site(env, statuses, host_ips(obj), AddressPool(families=FAMILIES), gaps, gates)
+        self._site = site
         self._site.addresses.set_cidr(','.join(pod_cidrs(obj)))
         self._lives: dict[str, Life] = {}
 
@@ -86,8 +85,17 @@ class Pods:
     """Runs the pods that are bound to a simulator's nodes."""
 
     def __init__(
-        self, env: Env, nodes: Informer, pods: Informer, statuses: StatusQueue, gates: Gates, *, gaps: GapRecorder
+        self,
+        env: Env,
+        nodes: Informer,
+        pods: Informer,
+        statuses: StatusQueue,
+        gates: Gates,
+        *,
+        gaps: GapRecorder,
+        references: References,
     ) -> None:
+        self._references = references
         self._env = env
         self._statuses = statuses
         self._pods = pods.store
@@ -135,9 +143,9 @@ class Pods:
         elif name in self._nodes:
             self._nodes[name].obj = new
         else:
-            node = self._nodes[name] = _Node(
-                new, self._env, self._statuses, self._gates, gaps=self._gaps, unfit=self._unfit
-            )
+            addresses = AddressPool(families=FAMILIES)
+            site = Site(self._env, self._statuses, host_ips(new), addresses, self._gaps, self._references, self._gates)
+            node = self._nodes[name] = _Node(new, site, self._unfit)
             for pod in sorted(self._pods.by_index(BY_NODE, name), key=_was_admitted, reverse=True):
                 node.put(pod)
 

@@ -3,7 +3,7 @@
 It keeps nothing on disk: after a restart it continues from the objects in the API.
 
 It is the user `kubeling:node-simulator`, which may write only what belongs to simulated nodes. It watches its pods with
-the field selector `kubeling.dev/simulator=N`.
+the field selector `kubeling.dev/simulator=N`, and may get the ConfigMaps and Secrets that they name.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from kcore.tasks import start_essential
 from knode.fleet.config import FleetConfig
 from knode.fleet.nodes import Nodes
 from knode.fleet.pods import Pods
+from knode.fleet.references import References
 from knode.pods.statuses import StatusQueue
 
 if TYPE_CHECKING:
@@ -56,7 +57,10 @@ async def simulate(config: FleetConfig, client: Client, ready: Ready) -> None:
         publisher = await _publisher(config, client, nodes)
         if publisher:
             start_essential(group, 'device slices', publisher.run())
-        with contextlib.closing(Pods(client.env, nodes, pods, statuses, client.release.gates, gaps=gaps)) as running:
+        references = References(client)
+        start_essential(group, 'references', references.run())
+        running = Pods(client.env, nodes, pods, statuses, client.release.gates, gaps=gaps, references=references)
+        with contextlib.closing(running):
             start_essential(group, 'refusals', running.confirm_refusals(client))
             start_essential(group, 'progress', answer_questions(client))
             await Nodes(config, client, nodes).run(ready)

@@ -1,5 +1,7 @@
 """The node simulator writes only for simulated nodes. Its role and NodeRestriction ensure that together."""
 
+import pytest
+
 from kcore.contracts import simulation
 
 NODES = '/api/v1/nodes'
@@ -82,3 +84,21 @@ async def test_the_simulator_writes_for_simulated_nodes_and_for_nothing_else(wor
             media = 'application/merge-patch+json' if method == 'PATCH' else 'application/json'
             response = await simulator.call(method, f'{path}?dryRun=All', body, headers={'Content-Type': media})
             assert response.status in statuses, (method, path, response.text)
+
+
+@pytest.mark.parametrize('modes', [('Node', 'RBAC'), ('RBAC',)])
+async def test_the_simulator_gets_only_the_secrets_that_simulated_pods_name(serve, modes):
+    secrets = '/api/v1/namespaces/default/secrets'
+    async with serve(authorization_mode=modes) as world:
+        api = await world.user('admin', 'system:masters')
+        for name in ('simulated-1', 'elm'):
+            body = pod(name, name)
+            body['spec']['containers'][0]['envFrom'] = [{'secretRef': {'name': name}}]
+            assert (await api.post(PODS, body)).status == 201
+            assert (await api.post(secrets, {'metadata': {'name': name}})).status == 201
+        simulator = await world.user(simulation.SIMULATOR_USER)
+        assert (await simulator.get(f'{secrets}/simulated-1')).status == 200
+        for path in (f'{secrets}/elm', secrets, '/api/v1/namespaces/kube-system/secrets/simulated-1'):
+            assert (await simulator.get(path)).status == 403, path
+        assert (await simulator.delete(f'{secrets}/simulated-1')).status == 403
+        assert (await (await world.user('eve')).get(f'{secrets}/simulated-1')).status == 403

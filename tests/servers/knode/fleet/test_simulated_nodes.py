@@ -19,7 +19,7 @@ from kcontrol.kinds import DAEMONSETS, JOBS, STATEFULSETS
 from kcore.contracts import simulation
 from kcore.meta.addresses import internal_ips, pod_ips
 from kcore.meta.devices import RESOURCESLICES
-from kcore.meta.gvk import DEPLOYMENTS, ENDPOINTSLICES, EVENTS, LEASES, NODES, PODS, SECRETS, SERVICES
+from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, ENDPOINTSLICES, EVENTS, LEASES, NODES, PODS, SECRETS, SERVICES
 from kcore.meta.objects import get_path, is_pod_ready, name_of
 from knode.fleet.life import Life
 from knode.network.proxy.plan import usable_addresses
@@ -366,8 +366,55 @@ def test_a_pod_that_starts_on_a_simulated_node_is_a_gap(tmp_path):
     @with_fleet(gap_dir=tmp_path / 'node-1')
     async def scenario(fleet):
         assert_reported(gaps, '')
-        await fleet.run('web', container={'envFrom': [{'configMapRef': {'name': 'missing'}}]})
+        await fleet.run('web')
         assert await fleet.shown(5) == {'web': '1/1 Running 0'}
         assert_reported(gaps, 'simulated-pods: pods became ready without running their images (default/web)')
 
     scenario()
+
+
+@with_fleet()
+async def test_a_pod_waits_for_the_config_maps_secrets_and_keys_that_it_needs(fleet):
+    async def messages():
+        states = {name: pod['status']['containerStatuses'][0]['state'] for name, pod in (await fleet.pods()).items()}
+        return {name: state['waiting']['message'] for name, state in states.items() if 'waiting' in state}
+
+    mounted = {'volumeMounts': [{'name': 'v', 'mountPath': '/v'}]}
+    item = {'name': 'c', 'items': [{'key': 'k', 'path': 'k'}]}
+    await fleet.run('all', container={'envFrom': [{'configMapRef': {'name': 'c'}}]})
+    await fleet.run('one', container={'env': [{'name': 'K', 'valueFrom': {'secretKeyRef': {'name': 's', 'key': 'k'}}}]})
+    await fleet.run('files', container=mounted, volumes=[{'name': 'v', 'secret': {'secretName': 's'}}])
+    await fleet.run('item', container=mounted, volumes=[{'name': 'v', 'projected': {'sources': [{'configMap': item}]}}])
+    await fleet.run('optional', container={'envFrom': [{'secretRef': {'name': 's', 'optional': True}}]})
+    await fleet.run('unmounted', volumes=[{'name': 'v', 'configMap': {'name': 'c'}}])
+    assert await fleet.shown(5) == {
+        **dict.fromkeys(('all', 'one'), '0/1 CreateContainerConfigError 0'),
+        **dict.fromkeys(('files', 'item'), '0/1 ContainerCreating 0'),
+        **dict.fromkeys(('optional', 'unmounted'), '1/1 Running 0'),
+    }
+    assert (await messages())['files'] == 'MountVolume.SetUp failed for volume "v" : secret "s" not found'
+    fleet.writes()
+    await asyncio.sleep(30)
+    assert [write for write in fleet.writes() if write.endswith('status')] == []
+
+    for resource, name in ((CONFIGMAPS, 'c'), (SECRETS, 's')):
+        await fleet.api.create(resource, {'metadata': {'name': name, 'namespace': 'default'}})
+    await asyncio.sleep(11)
+    assert await messages() == {
+        'one': "couldn't find key k in Secret default/s",
+        'item': 'MountVolume.SetUp failed for volume "v" : configmap references non-existent config key: k',
+    }
+    for resource, name in ((CONFIGMAPS, 'c'), (SECRETS, 's')):
+        await fleet.api.patch(resource, name, {'data': {'k': 'YQ=='}}, 'default')
+    assert set((await fleet.shown(11)).values()) == {'1/1 Running 0'}
+
+
+@with_fleet()
+async def test_a_container_restarts_only_while_its_secret_exists_and_a_waiting_pod_can_be_deleted(fleet):
+    await fleet.api.create(SECRETS, {'metadata': {'name': 's', 'namespace': 'default'}})
+    await fleet.run('p', {'run-for': '20s'}, {'envFrom': [{'secretRef': {'name': 's'}}]})
+    assert await fleet.shown(35) == {'p': '1/1 Running 1'}
+    await fleet.api.delete(SECRETS, 's', 'default')
+    assert await fleet.shown(60) == {'p': '0/1 CreateContainerConfigError 1'}
+    await fleet.api.delete(PODS, 'p', 'default')
+    assert await fleet.shown(5) == {}

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 
-from kcore.meta.gvk import PODS
+from kcore.meta.gvk import CONFIGMAPS, PODS
 from kcore.meta.objects import name_of
 from tests.support.knode.fleet.simulator import with_fleet
 from tests.support.testing import objects
@@ -96,7 +96,7 @@ WITH_OBJECTS = {
     'whole-at-etc': ('StartError', *mounting('whole:/etc')),
     'nul': ('StartError', {'envFrom': [{'configMapRef': {'name': 'm'}}]}, {}),
 }
-"""The cases that only a node can decide which reads ConfigMaps."""
+"""The cases that only a node can decide which mounts ConfigMaps and sets variables."""
 
 
 def pods_of(cases):
@@ -122,6 +122,7 @@ async def test_the_pods_of_a_test_cluster_end_as_on_kubernetes(cluster):
 
 @with_fleet()
 async def test_the_pods_of_simulated_nodes_end_as_on_kubernetes_and_can_be_deleted(fleet):
+    await fleet.api.create(CONFIGMAPS, {'metadata': {'name': 'm', 'namespace': 'default'}, 'data': {'a': 'x\0y'}})
     for pod in pods_of(CASES | WITH_OBJECTS):
         pod['metadata']['namespace'] = 'default'
         pod['spec']['nodeName'] = 'simulated-1'
