@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 import shutil
 import sqlite3
+import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import pairwise
 from operator import itemgetter
@@ -18,6 +19,7 @@ from typing import TypeVar
 
 import structlog
 
+from kapi.history import thinning
 from kapi.history.records import FOREVER, LEASE_PREFIX, SECOND, Gap, Record
 from kapi.history.segment import Damaged, Segment, Span, cached_block
 from kcore.ages import RunningTime
@@ -27,7 +29,7 @@ T = TypeVar('T')
 log = structlog.get_logger('kapi.history')
 
 PARTS = 8
-"""A segment ends when it reaches 1/PARTS of the size limit or of the retention."""
+"""A segment ends when it reaches 1/PARTS of the retention, or of the size limit if thinning does not help."""
 SEGMENTS_MAX = 256
 """The most segments that are kept. Every start of the server adds a segment."""
 FREE_BYTES_MIN = 128 * 2**20
@@ -36,6 +38,7 @@ CLOCK_STEP_MAX = 300 * SECOND
 """If the clock is set back further than this, a new segment starts at the new time."""
 VERIFY_AGAIN_S = 600.0
 _LOST = 'one of its files was lost or damaged'
+_THINNED = 'thinned.tmp'
 _FILE = re.compile(r'(\d+)\.v1\.sqlite')
 
 
@@ -67,15 +70,21 @@ class Archive:
         self._all: tuple[Segment, ...] = ()
         self._active: Segment | None = None
         self._snapshot_bytes = 0
+        self._may_thin = False
+        """Whether the active segment knows the weights of all its changes, and thinning has not failed to make room."""
+        self._swap = threading.Lock()
+        """Held while a thinned segment replaces the active one, so that a reader sees one of the two."""
 
     @property
     def segments(self) -> list[Segment]:
-        return [segment for segment in self._all if segment.usable]
+        with self._swap:
+            return [segment for segment in self._all if segment.usable]
 
     @property
     def failure(self) -> str:
         """The error message if the newest changes were lost because their segment is damaged."""
-        return _LOST if self._active is not None and not self._active.usable else ''
+        with self._swap:
+            return _LOST if self._active is not None and not self._active.usable else ''
 
     async def run(self, call: Callable[[], T]) -> T:
         """Run a blocking call: on a thread if there are files, else at once."""
@@ -86,6 +95,7 @@ class Archive:
         if self._directory is not None:
             self.close()
             self._disk.mkdir(self._directory)
+            self._remove(self._unfinished(0))
             known = {segment.number: segment for segment in self._all}  # a query may be using them
             names = map(_FILE.fullmatch, self._disk.listdir(self._directory))
             found = tuple(known.get(int(name[1])) or self._segment(int(name[1])) for name in names if name)
@@ -101,6 +111,7 @@ class Archive:
             while self.segments and not _is_intact(self.segments[-1]):
                 pass
         self._active = next(reversed(self.segments), None)
+        self._may_thin = False
         return self._active
 
     def close(self) -> None:
@@ -109,6 +120,9 @@ class Archive:
 
     def _segment(self, number: int) -> Segment:
         return Segment(number, self._directory / f'{number:010}.v1.sqlite' if self._directory else None)
+
+    def _unfinished(self, number: int) -> Segment:
+        return Segment(number, self._directory / _THINNED if self._directory else None)
 
     # — writing —
 
@@ -125,6 +139,7 @@ class Archive:
         self._all = (*self._all, segment)
         self._active = segment
         self._snapshot_bytes = segment.size
+        self._may_thin = True
         self._begun_s = self._running.now_s()
         self._close_finished()
 
@@ -134,6 +149,28 @@ class Archive:
         span = self._active.span
         span = span._replace(end=max(end, span.end), rv=max(rv, span.rv))
         self._active.append(records, span, self._running.now_s())
+        room = self.bytes_max // PARTS
+        if self._may_thin and self._active.size - self._snapshot_bytes > room:
+            allowance = thinning.allowance(self._active.weights, room // 2)
+            if allowance is not None:
+                self._thin(self._active, allowance)
+            self._may_thin = self._active.size - self._snapshot_bytes < room * 3 // 4
+
+    def _thin(self, full: Segment, allowance: int) -> None:
+        """Replace the active segment by a copy in which no key has more than `allowance` bytes. Raises FAILURES."""
+        copy = self._unfinished(full.number)
+        try:
+            copy.append(thinning.thinned(full.weighed(), full.weights, allowance), full.span, self._running.now_s())
+            if copy.path:
+                copy.close()  # it syncs the file, which must not hold up the readers
+            with self._swap:
+                copy.replace(full, self._disk.rename)
+                self._all = (*self._all[:-1], copy)
+                self._active = copy
+        except FAILURES:
+            self._remove(copy)
+            raise
+        log.info('history was thinned', largest_writer=full.weights.most_common(1)[0][0])
 
     def wants_segment(self, now: int) -> bool:
         active = self._active

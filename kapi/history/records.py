@@ -20,7 +20,7 @@ REMARK = '!'
 """The prefix that turns an object's key into the key of a remark about the object."""
 MILESTONE = '@'
 """The prefix that turns an object's key into the key of an item of the timeline."""
-TOO_LARGE = 'the largest objects do not fit into the history (see --history-max-mib)'
+TOO_LARGE = 'the largest objects and the most frequent changes do not fit into the history (see --history-max-mib)'
 """Why a record has no value, as responses say it."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _HOLDER = re.compile(rb'"holderIdentity":"[^"]*"')
@@ -51,7 +51,7 @@ class Record(NamedTuple):
     type: RecordType
     rv: int
     value: bytes
-    """Empty for a version of an object that was too large to record."""
+    """Empty for a version of an object that was too large to record, or that stands for thinned ones."""
     note: tuple[str, ...] | None = None
     """The fields of the `RequestNote` that describes the request behind this record, if it is known."""
 

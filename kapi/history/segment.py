@@ -10,7 +10,8 @@ from __future__ import annotations
 import sqlite3
 import sys
 import threading
-from collections.abc import Iterable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import lru_cache
 from pathlib import Path
@@ -67,6 +68,8 @@ class Segment:
         self.ran_s: float | None = None
         """The server's running time at the last write; None if a Kubeling version without checksums wrote the file."""
         self.verified = False
+        self.weights: Counter[str] = Counter()
+        """For each key, the stored bytes of the changes that this process has appended."""
         self._blocks_sum = 0
         self._lock = threading.RLock()
         self._connection: sqlite3.Connection | None = None
@@ -147,19 +150,37 @@ class Segment:
         self.verify()
         with self._lock:
             with self._using() as db, db:
-                total = self._blocks_sum + sum(_insert(db, block) for block in _blocks(records))
+                total = self._blocks_sum + sum(_insert(db, block, self.weights) for block in _blocks(records))
                 db.execute('REPLACE INTO span VALUES (1, ?, ?, ?, ?)', span)
                 seal = ran_s, total, sqlfile.row_checksum(*span, ran_s, total)
                 db.execute('REPLACE INTO seal VALUES (1, ?, ?, ?)', seal)
             self.load()
 
     def block(self, number: int) -> Sequence[Any]:
+        return self._sized_block(number)[0]
+
+    def _sized_block(self, number: int) -> tuple[Sequence[Any], int]:
         try:
             ((data,),) = self._rows('SELECT data FROM blocks WHERE id = ?', number)
-            rows: Sequence[Any] = msgpack.unpackb(zstd.decompress(data), use_list=False)
+            return msgpack.unpackb(zstd.decompress(data), use_list=False), len(data)
         except (zstd.ZstdError, ValueError, TypeError) as e:
             raise self._damaged(e) from e
-        return rows
+
+    def weighed(self) -> Iterator[tuple[Record, int]]:
+        """All records, oldest first, each with its part of `weights`."""
+        for (number,) in self._rows('SELECT id FROM blocks ORDER BY id'):
+            rows, size = self._sized_block(number)
+            yield from _weighed([Record(*row) for row in rows], size)
+
+    def replace(self, old: Segment, rename: Callable[[Path, Path], None]) -> None:
+        """Put this segment's file in the place of the one that `old` has. That cannot be read any more."""
+        with self._lock, old._lock:
+            old.close()
+            if self.path and old.path:
+                self.close()
+                rename(self.path, old.path)
+                self.path = old.path
+            old.usable = False
 
     def _numbers(self, select: str, scope: str, *values: int) -> list[int]:
         """The distinct block numbers that the query `select` finds. It takes the bounds of the scope's keys first."""
@@ -201,15 +222,25 @@ cached_block = lru_cache(CACHED_BLOCKS)(Segment.block)
 """A cache of decoded blocks, which a query of many objects reads repeatedly. The archive clears it after each query."""
 
 
-def _insert(db: sqlite3.Connection, block: Sequence[Record]) -> int:
-    """Insert a block, and return the checksum of its entries in the index."""
+def _insert(db: sqlite3.Connection, block: Sequence[Record], weights: Counter[str]) -> int:
+    """Insert a block, add it to the weights, and return the checksum of its entries in the index."""
     data = zstd.compress(msgpack.packb(block), options=_ZSTD)
+    for record, weight in _weighed(block, len(data)):
+        if weight:
+            weights[record.key] += weight
     until = block[-1].at
     number = db.execute('INSERT INTO blocks (until, data) VALUES (?, ?)', (until, data)).lastrowid
     keys = sorted({record.key for record in block})
     # One statement, because `executemany` would wait for the interpreter lock after every row.
     db.execute('INSERT INTO keys SELECT value, ? FROM json_each(?)', (number, orjson.dumps(keys).decode()))
     return sqlfile.row_checksum(number, until, *keys)
+
+
+def _weighed(block: Sequence[Record], size: int) -> Iterator[tuple[Record, int]]:
+    """Divide the stored size of a block among its records. Those of the snapshot weigh nothing."""
+    plain = sum(len(record.key) + len(record.value) for record in block)
+    for record in block:
+        yield record, 0 if record.type == 'observed' else 1 + size * (len(record.key) + len(record.value)) // plain
 
 
 def _within(rows: Iterable[Any], scopes: Sequence[str]) -> Iterator[Record]:

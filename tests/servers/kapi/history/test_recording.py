@@ -274,8 +274,11 @@ async def test_old_changes_expire_and_unchanged_objects_stay_known(site, monkeyp
     rng = random.Random(1)
     await server.set('quiet', 'old')
     first = await site.moment()
-    for _ in range(60):
-        await server.set('busy', rng.randbytes(40_000).hex())
+    for n in range(60):
+        await server.set(f'brief-{n}', rng.randbytes(20_000).hex())
+        await server.delete(f'{MAPS}/brief-{n}')
+        await server.set(f'brief-{n}', rng.randbytes(20_000).hex())
+        await server.delete(f'{MAPS}/brief-{n}')
         await asyncio.sleep(10)
     assert (await server.values('100s'))['quiet'] == 'old'
     expired = await server.get(MAPS, params={'asOf': first})
@@ -283,6 +286,60 @@ async def test_old_changes_expire_and_unchanged_objects_stay_known(site, monkeyp
     assert 'reaches back only' in expired.json['message']
     await site.stop()
     assert sum(file.stat().st_size for file in (site.folder / 'a').iterdir()) <= 2**20
+
+
+@pytest.mark.parametrize(('writers', 'size', 'settings'), [(1, 60_000, {}), (8, 6_000, {'history_dir': None})])
+@virtual
+async def test_a_hot_loop_loses_its_middle_versions_and_other_objects_keep_theirs(site, writers, size, settings):
+    server = await site.start(history_max_mib=4, **settings)
+    rng = random.Random(1)
+    await server.set('quiet', '1')
+    first = await site.moment()
+    await server.set('quiet', '2')
+    for n in range(100):
+        for hot in range(writers):
+            await server.set(f'hot-{hot}', f'{n} {rng.randbytes(size).hex()}')
+        await asyncio.sleep(1)
+        if n == 50:
+            await server.set('quiet', '3')
+            middle = await site.moment()
+    if not settings:
+        await site.stop()
+        assert sum(file.stat().st_size for file in (site.folder / 'a').iterdir()) < 2**20
+        server = await site.start(history_max_mib=4)
+    assert await server.values(first) == {'quiet': '1'}
+    assert await server.values(middle) == {'quiet': '3'}
+    assert 'do not fit' in (await server.get(f'{MAPS}/hot-0', params={'asOf': middle})).json['message']
+    assert (await server.values(await site.moment()))['hot-0'].startswith('99 ')
+    quiet = await server.history(f'{MAPS}/quiet')
+    assert (len(quiet['changes']), quiet['coverage']['gaps']) == (3, [])
+    newest, *_, oldest = (await server.history(f'{MAPS}/hot-0'))['changes']
+    assert ([field['path'] for field in newest['fields']], oldest['type']) == (['data.v'], 'created')
+
+
+def test_a_failed_thinning_and_a_query_during_one_lose_nothing(tmp_path, monkeypatch):
+    rng = random.Random(1)
+    env = Env.real()
+
+    def heat(times: range) -> None:
+        for at in times:
+            made.append([Record('/k/hot', at, 'updated', at, rng.randbytes(10_000))], at, at)
+
+    def query() -> dict:
+        [segment] = made.segments
+        heat(next(rounds))
+        return segment.state(['/k/quiet'], 1)
+
+    with closing(archive.Archive(env, tmp_path, bytes_max=2**20, retention=2**50)) as made:
+        made.open()
+        made.begin([Record('/k/quiet', 1, 'observed', 1, b'a')], Span(1, 1, 1, ''))
+        rounds = iter((range(2, 30), range(0)))
+        assert made.read(query)['/k/quiet'].value == b'a'
+        monkeypatch.setattr(type(env.disk), 'rename', lambda *_: (tmp_path / 'missing').rmdir())
+        with pytest.raises(FileNotFoundError):
+            heat(range(30, 60))
+        assert made.state(['/k/quiet'], 1)['/k/quiet'].value == b'a'
+    assert [file.name for file in tmp_path.iterdir()] == ['0000000001.v1.sqlite']
 
 
 @virtual
