@@ -13,8 +13,9 @@ from prometheus_client import CollectorRegistry
 
 from kclient.api import Client
 from kclient.informer import Informer, strip_managed_fields
-from kcore.contracts.clusterdns import NAMESPACE, PORT, SERVICE
+from kcore.contracts.clusterdns import PORT
 from kcore.contracts.gap_recorder import GapRecorder
+from kcore.contracts.leniency import SERVICE_KEY, is_lenient
 from kcore.contracts.nat64 import in_family
 from kcore.env.net import connect_or_close
 from kcore.ip import IPV4, IPV6, families_of, family_of, ip_ranges, split_address
@@ -23,7 +24,8 @@ from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, key_of, spec_of
 from kcore.tasks import first
 from knode.network.dns.clusterset import ClusterSetZone
-from knode.network.dns.extras import ExtraNames, Outsiders
+from knode.network.dns.corefile import MACHINE, Block, Forward
+from knode.network.dns.extras import record_extra
 from knode.network.dns.forward import DnsForwarder, dial
 from knode.network.dns.server import DnsServer
 from knode.network.dns.settings import DnsSettings
@@ -31,9 +33,9 @@ from knode.network.dns.zone import Zone, ZoneSources, ready_backends
 from knode.network.known import PersistedInformers
 from knode.network.netns.networks import PodNetworks
 from knode.network.proxy.listeners import Listeners
+from knode.network.proxy.model import LOCALHOST, Backend
 from knode.network.proxy.proxier import SERVICE_INDEX
 from knode.network.traced import AnyNetworks, TracedNetwork
-from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.errors import NetworkError
 from knode.node.registry_names import address_of
@@ -43,14 +45,16 @@ Tasks = dict[str, Callable[[], Awaitable[object]]]
 ADDRESS_INDEX = 'cluster-ip'
 NAMED_INDEX = 'named-address'
 RESOLVER = Path('/etc/resolv.conf')
-KEY = f'{NAMESPACE}/{SERVICE}'
 
 
-def is_outsider(pod: Obj, of_machine: Callable[[], etc.Resolver], cluster: str) -> bool:
-    """Whether a pod has the name server `cluster` only in place of the machine's, which it cannot reach."""
-    if etc.asks_cluster(pod) or cluster in etc.resolver(pod, etc.Resolver()).servers:
-        return False
-    return cluster in etc.resolver(pod, etc.without_local_servers(of_machine(), cluster)).servers
+def relay_address(config: NodeConfig) -> str:
+    """The address at which pods reach the machine's name servers: the first of the Services' range, which none has."""
+    if not (config.cluster_dns and config.dns_listen):
+        return config.cluster_dns
+    if config.pod_network != 'private':
+        return '.'.join([*config.cluster_dns.split('.')[:2], '0', '0'])
+    ranges = [one for one in ip_ranges(config.service_cidr) if family_of(one) is family_of(config.cluster_dns)]
+    return str(ranges[0].network_address) if ranges else config.cluster_dns
 
 
 class NameService:
@@ -98,34 +102,34 @@ class NameService:
         self._server = DnsServer(self._env, zone, forwarder, registry, machine)
         self._server.names.registry_address = partial(address_of, self._env.disk, config.registry_names)
         self._changed = asyncio.Event()
+        self._settings = DnsSettings(config, client, self._server.names, nodes)
         services.on_change(self._on_service)
-        settings = DnsSettings(config, client, self._server.names, nodes)
-        self.tasks: Tasks = {'watch namespaces': watch.run, 'extra names': settings.run}
+        self._relay = DnsServer(self._env, zone, DnsForwarder(self._servers_of_machine), CollectorRegistry())
+        self._relay.names.blocks = {'': Block(forwards=[Forward('', (MACHINE,))])}
+        self._relay_address = relay_address(config)
+        self.relays: tuple[tuple[str, Backend], ...] = ()
+        """Where the proxy sends the queries for the machine's name servers, with each protocol."""
+        self.on_relays: Callable[[], None] = lambda: None
+        self.tasks: Tasks = {'watch namespaces': watch.run, 'extra names': self._follow_settings}
         """The tasks that talk to the API."""
         self.servers: Tasks = {'name server': self._serve}
+        if networks is not None and self._relay_address != config.cluster_dns:
+            self.servers["relay to the machine's name servers"] = self._serve_relay
         if isinstance(networks, PodNetworks) and config.cluster_dns:
             self.servers['name server of pods'] = lambda: self._serve_pods(networks)
 
-    def record_gaps(self, gaps: GapRecorder, pods: Informer, pool: AddressPool) -> None:
-        """Record the names that resolve only here. pods: this node's."""
-        networks = self._networks
-        traced = (networks.map, networks.marks) if isinstance(networks, TracedNetwork) else None
-        cluster = self._config.cluster_dns
-        outsiders = Outsiders(
-            pods,
-            lambda pod: is_outsider(pod, self._resolver_of_machine, cluster),
-            lambda: pool.addresses_of(pool.node),  # none unless private: pods then reach the machine's resolver
-            traced,
-        )
-        self._server.on_resolved = ExtraNames(self._server.names, outsiders, gaps).on_resolved
+    def record_gaps(self, gaps: GapRecorder) -> None:
+        """Record the names that resolve only here."""
+        self._server.on_resolved = partial(record_extra, gaps, self._server.names)
 
     def _on_service(self, old: Obj | None, new: Obj | None) -> None:
-        if key_of(new or old or {}) == KEY:
+        if key_of(new or old or {}) == SERVICE_KEY:
+            self._settings.set_lenient(is_lenient=is_lenient(new))
             self._changed.set()
 
     async def _until(self, *, replaced: bool) -> None:
         """Wait until pods have, or have not, taken the place of the agents behind the Service `kube-dns`."""
-        while bool(spec_of(self._sources.service(KEY) or {}).get('selector')) != replaced:
+        while bool(spec_of(self._sources.service(SERVICE_KEY) or {}).get('selector')) != replaced:
             self._changed.clear()
             await self._changed.wait()
 
@@ -134,9 +138,21 @@ class NameService:
         for informer in self._informers:
             await informer.synced()
 
+    async def _follow_settings(self) -> NoReturn:
+        await self._synced()  # the Service decides how they are read
+        await self._settings.run()
+
     async def _serve(self) -> NoReturn:
         await self._synced()
         await self._server.run(*self._listen, self._listeners)
+
+    async def _serve_relay(self) -> NoReturn:
+        with socket.socket(type=socket.SOCK_DGRAM) as udp, socket.create_server((LOCALHOST, 0)) as tcp:
+            udp.bind((LOCALHOST, 0))
+            bound = {'UDP': udp.getsockname(), 'TCP': tcp.getsockname()}
+            self.relays = tuple((kind, Backend(self._relay_address, PORT, via=at)) for kind, at in bound.items())
+            self.on_relays()
+            await self._relay.serve(udp.dup(), tcp.dup())
 
     async def _serve_pods(self, networks: PodNetworks) -> NoReturn:
         """Serve DNS over UDP to pods with their own networks, where port 53 needs no privilege.

@@ -26,7 +26,7 @@ from kcore.ip import IPV4, join_address, split_address
 from kcore.meta.gvk import ENDPOINTSLICES, NETWORKPOLICIES, NODES
 from kcore.meta.objects import labels_of
 from kcore.tasks import start_detached, start_restarting, stop
-from knode.agent.names import NAMED_INDEX, NameService, Tasks
+from knode.agent.names import NAMED_INDEX, NameService, Tasks, relay_address
 from knode.network.dns.zone import named_addresses
 from knode.network.known import PersistedInformers
 from knode.network.mesh.clusterset import PORT_OFFSET, ClusterSet
@@ -154,8 +154,10 @@ class ServiceNetwork:
         self._serving: asyncio.Task[None] | None = None
         self._reserved = reserved_addresses(config, client.config.servers)
         self._annotate_node()
+        self.dns_relay = relay_address(config)
+        self._names: NameService | None = None
         if config.dns_listen:
-            names = NameService(
+            self._names = names = NameService(
                 config,
                 client,
                 known,
@@ -166,7 +168,8 @@ class ServiceNetwork:
                 registry=registry,
                 nodes=nodes,
             )
-            names.record_gaps(gaps, pods, pool)
+            names.record_gaps(gaps)
+            names.on_relays = self._on_facts
             self._servers |= names.servers
             self._tasks |= names.tasks
             self._sources.append(names.namespaces)
@@ -339,4 +342,5 @@ class ServiceNetwork:
             api_address=api_address(self._pool.private[0]) if self._pool.private else '',
             api_port=self._config.api_port,
             name_server=split_address(self._config.dns_listen) if self._config.dns_listen else None,
+            dns_relays=self._names.relays if self._names else (),
         )

@@ -132,6 +132,10 @@ class NodeServices:
     """The address of the pods' name server, at port 53; empty if they use the machine's name servers."""
     pod_dns: str = ''
     """The name server's address for pods with their own network, where port 53 needs no privilege."""
+    dns_relay: str = ''
+    """The address at which such pods reach the machine's name servers, whatever addresses those have."""
+    is_lenient: Callable[[], bool] = lambda: False
+    """See `kcore.contracts.leniency`."""
     cluster_domain: str = CLUSTER_DOMAIN
     pod_network: Network = 'auto'
     node_network: NodeNetwork | None = None

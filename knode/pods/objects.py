@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 from kclient.api import Client
 from kclient.errors import NotFound
 from kclient.informer import Informer, by_namespace
+from kcore.contracts import leniency
 from kcore.meta.gvk import CONFIGMAPS, SERVICEACCOUNTS, SERVICES, Resource
 from kcore.meta.objects import Obj, key_of
 from kcore.meta.times import parse_time
@@ -87,6 +88,11 @@ class ApiObjects:
         answer = await self._client.create(SERVICEACCOUNTS, request, subresource='token', name=account)
         ahead = parse_time(answer['metadata']['creationTimestamp']) - self._client.env.clock.wall()
         return str(answer['status']['token']), math.ceil(ahead.total_seconds())  # the stamp was rounded down
+
+    def is_lenient(self) -> bool:
+        """See `kcore.contracts.leniency`. Until the Services are read, a pod keeps all that it may have had."""
+        services = self.service_informer
+        return not services.has_synced or leniency.is_lenient(services.store.get(leniency.SERVICE_KEY))
 
     def services(self, namespace: str, *, own_network: bool) -> Iterable[Obj]:
         """The Services of a namespace, and the Service `kubernetes`.

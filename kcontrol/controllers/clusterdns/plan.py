@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, NAMESPACE, PORT, SERVICE
+from kcore.contracts.leniency import NOT_LENIENT
 from kcore.contracts.nat64 import in_family
 from kcore.ip import IPV4, Family
 from kcore.meta.objects import Obj, annotations_of, condition_is, deleting, name_of
@@ -20,7 +21,7 @@ PORTS = (('dns', 'UDP'), ('dns-tcp', 'TCP'))
 def service(address: str) -> Obj:
     ports = [{'name': name, 'port': PORT, 'protocol': protocol, 'targetPort': PORT} for name, protocol in PORTS]
     return {
-        'metadata': {'name': SERVICE, 'namespace': NAMESPACE, 'labels': LABELS},
+        'metadata': {'name': SERVICE, 'namespace': NAMESPACE, 'labels': LABELS, 'annotations': NOT_LENIENT},
         'spec': {'type': 'ClusterIP', 'clusterIP': address, 'ports': ports},
     }
 

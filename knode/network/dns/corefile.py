@@ -7,12 +7,14 @@ The syntax is the Corefile's. Keys that end in `.override` belong to the block o
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import PurePath
 
 from kcore.contracts.clusterdns import CLUSTER_DOMAIN, PORT
+from kcore.contracts.clusterset import CLUSTERSET_DOMAIN
 from kcore.ip import IPAddress, ip_address
+from knode.network.dns.rewrites import Rename, Revert, Rewrite, by_prefix, by_substring, by_suffix, is_name
 
 COREFILE = 'Corefile'
 MACHINE = '/etc/resolv.conf'
@@ -30,11 +32,10 @@ WITHOUT_EFFECT = frozenset({
 TUNING = frozenset({'expire', 'force_tcp', 'health_check', 'max_concurrent', 'max_fails', 'policy', 'prefer_udp'})
 """The options of `forward` that change no answer."""
 _WORD = re.compile(r'"([^"]*)"|(#.*)|(\S+)')
-_LABELS = re.compile(r'[a-z0-9_-]{1,63}(?:\.[a-z0-9_-]{1,63})*')
 _GROUP = re.compile(r'\{(\d{1,2})\}')
-
-Rename = Callable[[str], str | None]
-"""Gives the new form of a name that ends in a dot; None if the rule does not match."""
+_HOSTS_OPTIONS = frozenset({'fallthrough', 'no_reverse', 'reload', 'ttl'})
+ALL = ('',)
+"""The zones that cover every name."""
 
 
 class CorefileError(ValueError):
@@ -71,7 +72,7 @@ class Forward:
 
 @dataclass(frozen=True, slots=True)
 class HostsScope:
-    """The names for which a `hosts` directive has the last word in CoreDNS."""
+    """The names for which a `hosts` directive has the last word."""
 
     zones: tuple[str, ...]
     fallthrough: tuple[str, ...]
@@ -82,39 +83,47 @@ class HostsScope:
 class Block:
     """The rules of a server block. Names have no trailing dot, so the root zone is the empty name."""
 
-    rewrites: list[tuple[Rename, bool]] = field(default_factory=list)
-    """The rules that rewrite a queried name, each with whether later rules still apply after it."""
+    rewrites: list[Rewrite] = field(default_factory=list)
     hosts: dict[str, dict[str, None]] = field(default_factory=dict)
     """The addresses of each name."""
     pointers: dict[str, dict[str, None]] = field(default_factory=dict)
     """The host names of each reverse name."""
     forwards: list[Forward] = field(default_factory=list)
     zones: list[str] = field(default_factory=list)
-    hosts_scopes: list[HostsScope] = field(default_factory=list)
-    has_kubernetes: bool = False
-    """Whether the block names the plugin that answers the cluster's names in CoreDNS."""
+    hosts_scope: HostsScope | None = None
+    cluster_zones: tuple[str, ...] = ()
+    """The zones in which the plugin `kubernetes` answers the cluster's names."""
+    keeps_question: bool = False
+    """Whether the records of a rewritten name always get the name of the question."""
 
 
-def is_name(text: str) -> bool:
-    return len(text) <= 253 and bool(_LABELS.fullmatch(text))
+def is_within(name: str, zones: Iterable[str]) -> bool:
+    return any(not zone or f'.{name}'.endswith(f'.{zone}') for zone in zones)
 
 
-def parse(files: Mapping[str, str], own: str = '', domain: str = CLUSTER_DOMAIN) -> dict[str, Block]:
+def parse(
+    files: Mapping[str, str], own: str = '', domain: str = CLUSTER_DOMAIN, *, is_lenient: bool = False
+) -> dict[str, Block]:
     """The blocks by their zones. files: the keys of both ConfigMaps. own: the address of cluster DNS.
 
-    Raises CorefileError.
+    is_lenient: see `kcore.contracts.leniency`. Raises CorefileError.
     """
-    reader = _Reader(files, own, domain)
+    reader = _Reader(files, own, domain, is_lenient=is_lenient)
     for name in sorted(files):
         if name == COREFILE or name.endswith('.server'):
             reader.read_blocks(_lines(name, files[name]))
-    root = reader.blocks.setdefault('', Block(forwards=[Forward('', (MACHINE,))], zones=[''], has_kubernetes=True))
+    usual = Block(forwards=[Forward('', (MACHINE,))], zones=[''], cluster_zones=ALL)
+    root = reader.blocks.setdefault('', usual if is_lenient or COREFILE not in files else Block(zones=['']))
     stock = root.forwards
     root.forwards = []  # a forward of the root zone would hide those after it
     for name in sorted(files):
         if name.endswith('.override'):
             reader.read_plugins(root, _lines(name, files[name]))
     root.forwards += stock
+    for block in reader.blocks.values() if is_lenient else ():
+        block.hosts_scope = None
+        block.cluster_zones = ALL
+        block.keeps_question = True
     return reader.blocks
 
 
@@ -163,7 +172,8 @@ def _address(line: Line, text: str) -> IPAddress:
 class _Reader:
     """Turns the directives of a Corefile into blocks of rules."""
 
-    def __init__(self, files: Mapping[str, str], own: str, domain: str) -> None:
+    def __init__(self, files: Mapping[str, str], own: str, domain: str, *, is_lenient: bool) -> None:
+        self._is_lenient = is_lenient
         self._domain = domain
         self._files = files
         self._own = own
@@ -195,27 +205,34 @@ class _Reader:
                 case ['forward', zone, *servers]:
                     block.forwards.append(self._forward(line, zone, servers))
                 case ['kubernetes', *zones]:
-                    # The built-in Corefile names the usual domain, whichever the cluster has.
-                    other = {_name(line, zone) for zone in zones} - {
-                        self._domain,
-                        CLUSTER_DOMAIN,
-                        'in-addr.arpa',
-                        'ip6.arpa',
-                    }
-                    if other:
-                        raise line.error(f'the cluster domain is {self._domain}; {min(other)} needs a rewrite')
-                    block.has_kubernetes = True
+                    block.cluster_zones = self._cluster_zones(line, zones) or tuple(block.zones)
                 case [plugin, *_] if plugin not in WITHOUT_EFFECT and not _imports_custom(line):
                     raise line.error(f'{plugin[:80]!r} is not supported in this form; hosts, rewrite and forward are')
             if max(len(block.rewrites), len(block.forwards)) > RULES_MAX:
                 raise line.error(f'a block may have {RULES_MAX} rules of one kind')
 
+    def _cluster_zones(self, line: Line, words: list[str]) -> tuple[str, ...]:
+        zones = {_name(line, word) for word in words}
+        domains = {self._domain, CLUSTER_DOMAIN}  # the built-in Corefile names the usual one, whichever the cluster has
+        other = zones - domains - {'in-addr.arpa', 'ip6.arpa'}
+        if other:
+            raise line.error(f'the cluster domain is {self._domain}; {min(other)} needs a rewrite')
+        return (*zones, self._domain, CLUSTERSET_DOMAIN) if zones & domains else tuple(zones)
+
     def _hosts(self, block: Block, line: Line, words: list[str]) -> None:
-        """Read a `hosts` directive. An unknown name always falls through, since stored Corefiles rely on that."""
-        passed = (one.words[1:] or ['.'] for one in line.inner if one.words[0] == 'fallthrough')
-        fallthrough = _zones(zone for zones in passed for zone in zones)
-        block.hosts_scopes.append(HostsScope(_zones(words[1:] or block.zones), fallthrough))
-        entries = [one for one in line.inner if one.words[0] not in {'fallthrough', 'no_reverse', 'reload', 'ttl'}]
+        if block.hosts_scope is not None and not self._is_lenient:
+            raise line.error('a block may have the plugin hosts only once')
+        zones = ALL if self._is_lenient else _zones(words[1:] or block.zones)
+        fallthrough: tuple[str, ...] = ()
+        entries = []
+        for one in line.inner:
+            if one.words[0] == 'fallthrough':
+                fallthrough = _zones(one.words[1:]) or ALL
+            elif one.words[0] not in _HOSTS_OPTIONS:
+                if fallthrough and not self._is_lenient:
+                    raise one.error('the entries of hosts must come before fallthrough')
+                entries.append(one)
+        block.hosts_scope = HostsScope(zones, fallthrough)
         file = PurePath(words[0]).name if words else ''
         if file in self._files:
             if file in self._hosts_files:
@@ -227,7 +244,8 @@ class _Reader:
         reverse = not any(one.words[0] == 'no_reverse' for one in line.inner)
         for entry in entries:
             address = _address(entry, entry.words[0])
-            for name in filter(None, (_name(entry, word) for word in entry.words[1:])):
+            names = [_name(entry, word) for word in entry.words[1:]]
+            for name in (name for name in names if name and is_within(name, zones)):
                 block.hosts.setdefault(name, {})[str(address)] = None
                 if reverse:
                     block.pointers.setdefault(address.reverse_pointer, {})[name] = None
@@ -254,27 +272,60 @@ class _Reader:
                 raise line.error(f'forward cannot use {word}: it is this server, or its port is invalid')
             yield f'{_address(line, host)}#{port}'
 
-    def _rewrite(self, line: Line, words: list[str]) -> tuple[Rename, bool]:
-        """Read a `rewrite` directive. Its `answer` clauses are ignored: an answer always has its question's name."""
+    def _rewrite(self, line: Line, words: list[str]) -> Rewrite:
         goes_on = words[:1] == ['continue']
         if words[:1] in (['continue'], ['stop']):
             words = words[1:]
-        words = words[: words.index('answer')] if 'answer' in words else words
+        if self._is_lenient and 'answer' in words:
+            words = words[: words.index('answer')]
+        if len(words) == 3:
+            words = [words[0], 'exact', *words[1:]]
         match words:
-            case ['name', old, new] | ['name', 'exact', old, new]:
-                return {f'{_name(line, old)}.': f'{_name(line, new)}.'}.get, goes_on
-            case ['name', 'regex', old, new]:
-                return self._by_expression(line, old, new), goes_on
-            case ['name', 'prefix' | 'suffix' | 'substring' as how, old, new]:
-                return _by_text(how, old.lower(), new.lower()), goes_on
+            case ['name', 'exact' | 'prefix' | 'suffix' | 'substring' | 'regex' as how, old, new, *clauses]:
+                is_automatic, reverts = self._answers(line, clauses)
+                rename = self._rename(line, how, old, new)
+                if how == 'suffix' and is_automatic:  # it also covers the other names with that suffix
+                    return Rewrite(rename, goes_on, (Revert(by_suffix(_full(new), _full(old))), *reverts))
+                return Rewrite(rename, goes_on, reverts, is_automatic or how == 'exact')
         raise line.error('only `rewrite name [exact|prefix|suffix|substring|regex] FROM TO` is supported')
+
+    def _rename(self, line: Line, how: str, old: str, new: str) -> Rename:
+        # CoreDNS appends a dot even to a prefix or a substring, which therefore ends with a whole label.
+        full = str.lower if self._is_lenient else _full
+        match how:
+            case 'exact':
+                return {f'{_name(line, old)}.': f'{_name(line, new)}.'}.get
+            case 'regex':
+                return self._by_expression(line, old, full(new))
+            case 'suffix':
+                return by_suffix(_full(old), full(new))
+        return (by_prefix if how == 'prefix' else by_substring)(full(old), full(new))
+
+    def _answers(self, line: Line, words: list[str]) -> tuple[bool, tuple[Revert, ...]]:
+        """Read the `answer` clauses of a rule: whether one is `auto`, and the others."""
+        if words and words[0] != 'answer':
+            raise line.error(f'unexpected {words[0][:80]!r}; an option of rewrite begins with `answer`')
+        is_automatic = False
+        reverts = []
+        while words:
+            match words[1:] if words[0] == 'answer' else words:
+                case ['auto', *words]:
+                    is_automatic = True
+                case ['name' | 'value' as part, old, new, *words]:
+                    rename = self._by_expression(line, old, _full(new))
+                    reverts.append(Revert(rename, of_name=part == 'name', of_value=part == 'value'))
+                case _:
+                    raise line.error('`answer` takes `auto`, `name FROM TO` or `value FROM TO`')
+        if is_automatic and any(revert.of_name for revert in reverts):
+            raise line.error('`answer auto` cannot be combined with `answer name`')
+        return is_automatic, tuple(reverts)
 
     def _by_expression(self, line: Line, pattern: str, new: str) -> Rename:
         import re2  # noqa: PLC0415 — most agents never need it
 
         self._expressions += 1
         if self._expressions > EXPRESSIONS_MAX:
-            raise line.error(f'at most {EXPRESSIONS_MAX} rules may have a regular expression')
+            raise line.error(f'at most {EXPRESSIONS_MAX} regular expressions may be used')
         options = re2.Options()
         options.log_errors = False
         options.max_mem = EXPRESSION_BYTES_MAX
@@ -287,18 +338,13 @@ class _Reader:
 
         def rename(name: str) -> str | None:
             found = compiled.search(name)
-            return _GROUP.sub(lambda group: found[int(group[1])] or '', new).lower() if found else None
+            return _GROUP.sub(lambda group: found[int(group[1])] or '', new) if found else None
 
         return rename
 
 
-def _by_text(how: str, old: str, new: str) -> Rename:
-    if how == 'prefix':
-        return lambda name: new + name[len(old) :] if name.startswith(old) else None
-    if how == 'substring':
-        return lambda name: name.replace(old, new) if old in name else None
-    old = old.removesuffix('.') + '.'
-    return lambda name: name[: -len(old)] + new if name.endswith(old) else None
+def _full(text: str) -> str:
+    return text.lower().removesuffix('.') + '.'
 
 
 def _imports_custom(line: Line) -> bool:

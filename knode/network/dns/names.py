@@ -1,16 +1,17 @@
 """Decides what answers a name: a rewrite, the extra hosts, the cluster's zones, or a stub domain's servers. Pure.
 
-The order is that of CoreDNS's plugins. Unlike there, every block answers the names of the cluster.
+The order is that of CoreDNS's plugins.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from enum import Enum, auto
 
 from kcore.ip import ip_address, parse_ip
-from knode.network.dns.corefile import MACHINE, Block, is_name, parse
+from knode.network.dns.corefile import Block, is_within, parse
+from knode.network.dns.rewrites import Revert, is_name, reverted, rewritten
 from knode.network.dns.zone import NO_DATA, Answer, Record, Zone, address_record
 
 MACHINE_NAMES = ('host.kubeling.internal', 'host.docker.internal')
@@ -22,8 +23,6 @@ class Extra(Enum):
 
     MACHINE = auto()
     NODE = auto()
-    PAST_HOSTS = auto()
-    WITHOUT_PLUGIN = auto()
 
 
 class Names:
@@ -55,7 +54,7 @@ class Names:
         A name that is rewritten to an external one gets only an `alias`.
         """
         block = self._block(name)
-        asked = _rewritten(block, name)
+        asked, _ = _rewritten(block, name)
         if asked != name and not is_name(asked):
             return FAILED
         found = self._local(block, asked, kind)
@@ -64,33 +63,32 @@ class Names:
         target = self._local(self._block(found.alias), found.alias, kind) if found.alias else None
         if target:
             found = Answer(records=found.records + target.records)
-        return found if asked == name else replace(found, records=renamed(found.records, asked, name))
+        return self.restored(name, found)
 
-    def extras(self, name: str, kind: str, answer: Answer | None) -> Iterator[Extra]:
+    def restored(self, name: str, found: Answer) -> Answer:
+        """The answer for the name to which a query for `name` was rewritten, as the client gets it."""
+        _, reverts = _rewritten(self._block(name), name)
+        if not reverts:
+            return found
+        records, extra = (tuple(reverted(one, reverts) for one in part) for part in (found.records, found.extra))
+        return replace(found, records=records, extra=extra)
+
+    def why_only_here(self, name: str, answer: Answer | None) -> Extra | None:
         """Why CoreDNS would fail a query that has got records. answer: that of the method `answer`."""
         block = self._block(name)
-        asked = _rewritten(block, name)
-        if asked in block.hosts or asked in block.pointers:
-            return
-        for scope in block.hosts_scopes:
-            # CoreDNS passes on every unknown reverse name.
-            if kind != 'PTR' and _within_any(asked, scope.zones) and not _within_any(asked, scope.fallthrough):
-                yield Extra.PAST_HOSTS
-        # Another server of the block might know the cluster's names.
-        if not block.has_kubernetes and self.is_of_cluster(asked) and {*self.servers(name, asked)} <= {MACHINE}:
-            yield Extra.WITHOUT_PLUGIN
+        asked, _ = _rewritten(block, name)
+        if asked in block.hosts:
+            return None
         owner = answer.records[-1].name if answer and answer.records else name
         target = asked if owner == name else owner  # the latter is the target of an ExternalName
-        if target in self._fixed.hosts and target not in self._block(target).hosts:
-            yield Extra.MACHINE if target in MACHINE_NAMES else Extra.NODE
-
-    def is_of_cluster(self, name: str) -> bool:
-        return self._zone.owns(name)
+        if target not in self._fixed.hosts or target in self._block(target).hosts:
+            return None
+        return Extra.MACHINE if target in MACHINE_NAMES else Extra.NODE
 
     def servers(self, name: str, asked: str) -> Sequence[str]:
         """The servers to ask for `asked`, which a query for `name` has led to."""
         for forward in self._block(name).forwards:
-            if _within(asked, forward.zone) and not _within_any(asked, forward.excepted):
+            if is_within(asked, [forward.zone]) and not is_within(asked, forward.excepted):
                 return forward.servers
         return ()
 
@@ -100,38 +98,39 @@ class Names:
         return self.blocks[name]
 
     def _local(self, block: Block, name: str, kind: str) -> Answer | None:
-        for table in (block, self._fixed):
-            addresses = table.hosts.get(name)
-            if addresses:
-                records = (address_record(name, ip) for ip in addresses)
-                return Answer(records=tuple(record for record in records if record.type == kind))
-            hosts = table.pointers.get(name)
-            if hosts:
-                return Answer(records=tuple(Record(name, kind, f'{h}.') for h in hosts)) if kind == 'PTR' else NO_DATA
-        found = self._zone.zone_for(name).answer(name, kind)
+        found = _in_hosts(block, name, kind)
+        if found is None and _ends_at_hosts(block, name, kind):
+            return FAILED
+        found = found or _in_hosts(self._fixed, name, kind)
+        if found is None and is_within(name, block.cluster_zones):
+            found = self._zone.zone_for(name).answer(name, kind)
         registry = self.registry_address(name) if found is None else ''
         if registry:
             return Answer(records=(Record(name, kind, registry),)) if kind == 'A' else NO_DATA
         return found
 
 
-def renamed(records: Iterable[Record], old: str, new: str) -> tuple[Record, ...]:
-    return tuple(replace(record, name=new) if record.name == old else record for record in records)
+def _in_hosts(block: Block, name: str, kind: str) -> Answer | None:
+    addresses = block.hosts.get(name)
+    if addresses:
+        records = (address_record(name, ip) for ip in addresses)
+        return Answer(records=tuple(record for record in records if record.type == kind))
+    hosts = block.pointers.get(name)
+    if hosts:
+        return Answer(records=tuple(Record(name, kind, f'{h}.') for h in hosts)) if kind == 'PTR' else NO_DATA
+    return None
 
 
-def _rewritten(block: Block, name: str) -> str:
-    for rename, goes_on in block.rewrites:
-        new = rename(f'{name}.')
-        if new is not None:
-            name = new.removesuffix('.')
-            if not goes_on or not is_name(name):
-                break
-    return name
+def _ends_at_hosts(block: Block, name: str, kind: str) -> bool:
+    """Whether the plugin `hosts` fails a name that it lacks. It passes on every reverse query."""
+    scope = block.hosts_scope
+    if scope is None or kind == 'PTR':
+        return False
+    return is_within(name, scope.zones) and not is_within(name, scope.fallthrough)
 
 
-def _within_any(name: str, zones: Iterable[str]) -> bool:
-    return any(_within(name, zone) for zone in zones)
-
-
-def _within(name: str, zone: str) -> bool:
-    return not zone or f'.{name}'.endswith(f'.{zone}')
+def _rewritten(block: Block, name: str) -> tuple[str, list[Revert]]:
+    asked, reverts = rewritten(block.rewrites, f'{name}.')
+    if block.keeps_question and asked != f'{name}.':
+        reverts = [Revert({asked: f'{name}.'}.get, of_value=False)]
+    return asked[:-1], reverts

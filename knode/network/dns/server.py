@@ -7,6 +7,7 @@ the machine's name servers, or to those of a stub domain.
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Callable
 from dataclasses import replace
 from functools import cached_property
@@ -20,7 +21,7 @@ from kcore.env import Env
 from kcore.ip import join_address
 from kcore.tasks import start
 from knode.network.dns.forward import FORWARDS_MAX, DnsForwarder, Unanswered
-from knode.network.dns.names import FAILED, Names, renamed
+from knode.network.dns.names import FAILED, Names
 from knode.network.dns.zone import ADDRESS_TYPES, Answer, Zone
 from knode.network.proxy.backlog import Backlog, Slicer
 from knode.network.proxy.listeners import Listeners
@@ -55,8 +56,8 @@ class DnsServer:
         self._zone = zone
         self._forwarder = forwarder
         self.names = Names(zone, machine)
-        self.on_resolved: Callable[[str, str, Answer | None, str], None] = lambda name, kind, answer, client: None
-        """Called before a response with records is sent. It gets the query, the answer of `names` and the client."""
+        self.on_resolved: Callable[[str, Answer | None], None] = lambda name, answer: None
+        """Called before a response with records is sent. It gets the name and the answer of `names`."""
         self._group: asyncio.TaskGroup | None = None
         self._asking = Shares[asyncio.Task[None]]()
         self.streams = Shares['_Stream']()
@@ -92,13 +93,18 @@ class DnsServer:
 
     async def run(self, host: str, port: int, listeners: Listeners | None = None) -> NoReturn:
         """Serve until cancelled. Raises OSError when the address is taken."""
-        loop = asyncio.get_running_loop()
         listeners = listeners or Listeners()
-        transport, _ = await loop.create_datagram_endpoint(self.datagrams, sock=listeners.udp((host, port)))
+        with listeners.udp((host, port)) as udp, listeners.tcp((host, port)) as tcp:
+            log.info('name server serves', address=join_address(host, port))
+            await self.serve(udp.dup(), tcp.dup())
+
+    async def serve(self, udp: socket.socket, tcp: socket.socket) -> NoReturn:
+        """Serve on two bound sockets until cancelled, and close them."""
+        loop = asyncio.get_running_loop()
+        transport, _ = await loop.create_datagram_endpoint(self.datagrams, sock=udp)
         try:
-            server = await loop.create_server(lambda: _Stream(self), sock=listeners.tcp((host, port)))
+            server = await loop.create_server(lambda: _Stream(self), sock=tcp)
             try:
-                log.info('name server serves', address=join_address(host, port))
                 async with asyncio.TaskGroup() as group:
                     self._group = group
                     start(group, 'dns probes', self._forwarder.run())
@@ -134,7 +140,7 @@ class DnsServer:
 
         def done(response: bytes, plugin: str) -> None:
             if any(response[ANSWER_COUNT]):
-                self.on_resolved(query.name, query.type, answer, client)
+                self.on_resolved(query.name, answer)
             self._responses.labels(*where, self._code(response), plugin).inc()
             self._duration.labels(*where).observe(self._env.clock.monotonic() - began)
             reply(response)
@@ -185,15 +191,14 @@ class DnsServer:
             log.info('question was not answered', name=query.name, type=query.type, err=str(e))
             found = None
         if answer is not None and answer.records:
-            target = self._messages.answer_in(found) if found else FAILED
+            target = self.names.restored(query.name, self._messages.answer_in(found)) if found else FAILED
             whole = Answer(records=answer.records + target.records, is_truncated=target.is_truncated)
             done(self._built(query, whole, stream=stream), 'kubernetes')
         elif not found:
             done(self._messages.failure(query.message), 'forward')
         elif answer is not None:
-            target = self._messages.answer_in(found)
-            rewritten = replace(target, records=renamed(target.records, name, query.name))
-            done(self._built(query, rewritten, stream=stream), 'forward')
+            target = self.names.restored(query.name, self._messages.answer_in(found))
+            done(self._built(query, target, stream=stream), 'forward')
         else:
             done(self._messages.fitted(query, found, self._bytes_max(query, stream=stream)), 'forward')
 

@@ -21,7 +21,7 @@ from kcore.meta.gvk import CONFIGMAPS, NODES
 from kcore.meta.objects import Obj, name_of
 from kcore.statefile import Damaged, read_state, write_state
 from kcore.tasks import start_restarting
-from knode.network.dns.corefile import CorefileError, parse
+from knode.network.dns.corefile import Block, CorefileError, parse
 from knode.network.dns.names import Names
 from knode.node.config import NodeConfig
 
@@ -50,6 +50,7 @@ class DnsSettings:
     def __init__(self, config: NodeConfig, client: Client, names: Names, nodes: Informer | None = None) -> None:
         """nodes: the agent's watch of real nodes, if it has one. Else only their addresses are watched and kept."""
         self._names = names
+        self._is_lenient = False
         self._own = config.cluster_dns
         self._domain = config.cluster_domain
         self._env = client.env
@@ -68,23 +69,40 @@ class DnsSettings:
         for informer in self._maps:
             informer.on_change(lambda old, new: self._changed.set())
         self._state: Obj = {'version': VERSION, 'files': {}, 'nodes': {}}
+        self._tried: Obj | None = None
         self._restore()
-        self._tried = self._state['files']
 
     def _on_node(self, old: Obj | None, new: Obj | None) -> None:
         if _address(old or {}) != _address(new or {}):
             self._changed.set()
 
+    def set_lenient(self, *, is_lenient: bool) -> None:
+        """Read the settings in the other way; see `kcore.contracts.leniency`."""
+        if is_lenient != self._is_lenient:
+            self._is_lenient = is_lenient
+            self._apply_saved()
+            self._tried = None
+            self._changed.set()
+
+    def _parse(self, files: Obj) -> dict[str, Block]:
+        return parse(files, self._own, self._domain, is_lenient=self._is_lenient)
+
+    def _apply_saved(self) -> None:
+        try:
+            self._names.blocks = self._parse(self._state['files'])
+        except CorefileError as e:  # it was saved under the other reading
+            log.info('saved settings of the name server were not applied', err=str(e))
+
     def _restore(self) -> None:
         try:
             state = read_state(self._disk, self._path)
             if state.get('version') == VERSION:
-                self._names.blocks = parse(state['files'], self._own, self._domain)
                 self._names.set_nodes(state['nodes'])
                 self._state = state
+                self._apply_saved()
         except FileNotFoundError:
             return
-        except (Damaged, CorefileError, OSError) as e:
+        except (Damaged, OSError) as e:
             log.error('extra names wait for the API server, whose answer will replace the saved file', err=str(e))
 
     async def run(self) -> NoReturn:
@@ -114,7 +132,7 @@ class DnsSettings:
         if files != self._tried:
             self._tried = files
             try:
-                self._names.blocks = await self._disk.offload(parse, files, self._own, self._domain)
+                self._names.blocks = await self._disk.offload(self._parse, files)
             except CorefileError as e:
                 log.warning('settings of the name server were refused', err=str(e))
                 culprit = next(obj for obj in reversed(maps) if e.file in (obj.get('data') or {}))

@@ -97,6 +97,8 @@ class NodeFacts:
     """The port of a private node's addresses that leads to the API, as on a control-plane node; 0 if none does."""
     name_server: Address | None = None
     """Where this agent answers DNS queries."""
+    dns_relays: tuple[tuple[str, Backend], ...] = ()
+    """The address at which pods reach the machine's name servers through this agent, with each protocol."""
 
     def frontend(self, protocol: str, ip: str, port: int) -> Frontend:
         return Frontend(protocol, ip, port, on_node=ip in self.private)
@@ -123,8 +125,10 @@ def published(ports: Iterable[PublishedPort], protocol: str, target: int) -> lis
 
 
 def agent_ports(facts: NodeFacts) -> Plan:
-    """Plan the agent's API at the address of a private node, where pods look for it."""
+    """Plan the agent's API at the address of a private node, where pods look for it, and its relay for DNS."""
     targets = {f: target for port in facts.agent_ports for f, target in _to_agent(facts, AGENT, port).items()}
+    for protocol, relay in facts.dns_relays:
+        targets[Frontend(protocol, *relay.address)] = Target(AGENT, f'{AGENT}:dns/{protocol}', (relay,), pods_only=True)
     return Plan(targets, {}, SYSTEM, frozenset(targets))
 
 

@@ -272,7 +272,7 @@ class Proxier:
             self._planned_for = facts
             is_routable = IPV4.is_address(facts.address) and not facts.address.startswith(IPV4_LOOPBACK_PREFIX)
             work.address = facts.address if is_routable else ''
-            self._mark([*self._services.store.keys(), *([AGENT] if facts.private else [])])
+            self._mark([*self._services.store.keys(), *([AGENT] if facts.private or facts.dns_relays else [])])
             self._mark(f'{POD_KEY_PREFIX}{key_of(p)}' for p in self._pods.store.list() if _has_host_ports(p))
         waiting = set(self._dirty)
         if not waiting:

@@ -46,7 +46,10 @@ class Names:
     def _resolver(self, state: PodState, cluster_dns: str, spec: ContainerSpec) -> tuple[str | None, list[str]]:
         """The container's resolv.conf, and what that omits. None for a host program that keeps the machine's file."""
         of_machine = etc.parse(self._of_machine('resolv.conf'))
-        inherited = etc.without_local_servers(of_machine, cluster_dns) if state.own_network else of_machine
+        inherited = of_machine
+        if state.own_network:
+            instead = cluster_dns if self._host.is_lenient() else self._host.dns_relay
+            inherited = etc.without_local_servers(of_machine, instead)
         wanted = etc.resolver(state.pod, inherited, cluster_dns, self._host.cluster_domain)
         if spec.root is None and wanted == of_machine:
             return None, []

@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 
 from kapi import addons
+from kcontrol.controllers.clusterdns.plan import service as dns_service
+from kcore.contracts.leniency import is_lenient
 from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, Resource
 from kcore.tasks import stop
 from knode.network.dns.corefile import EXPRESSIONS_MAX, MACHINE, RULES_MAX, CorefileError, parse
@@ -22,6 +24,8 @@ from tests.support.plane import run_virtually
 REVIEWS = Resource('authorization.k8s.io', 'v1', 'subjectaccessreviews', 'SubjectAccessReview', namespaced=False)
 OWN = '127.96.0.10'
 WEB = '127.96.0.5'
+WEB_NAME = 'web.ns.svc.cluster.local'
+REGEX = r'rewrite name regex (.*)\.test {1}.ns.svc.cluster.local'
 HOST = '127.128.0.1'
 STOCK = addons.objects('dns')[0]['data']['Corefile']
 SERVICES = {
@@ -37,9 +41,9 @@ FILES = {
             name regex (.*)\.apps\.test {1}.ns.svc.cluster.local
             answer name (.*)\.ns\.svc\.cluster\.local {1}.apps.test
         }
-        rewrite continue name prefix old- new-
+        rewrite continue name prefix old new
         rewrite name suffix .corp .example.com. answer auto
-        rewrite name substring long "long.%s"
+        rewrite name substring long "%s.long"
         hosts /etc/coredns/NodeHosts {
           10.1.1.1 one.test ONE-too.test.
           fd00::1 one.test
@@ -60,13 +64,13 @@ FILES = {
 }
 
 
-def names_of(files: dict[str, str]) -> Names:
+def names_of(files: dict[str, str], *, is_lenient: bool = False) -> Names:
     def service(key: str) -> dict | None:
         return {'metadata': {'name': key[3:], 'namespace': 'ns'}, 'spec': SERVICES[key]} if key in SERVICES else None
 
     sources = ZoneSources(service, lambda ip: (), lambda key: (), lambda ip: (), lambda name: True)
     names = Names(Zone(sources, 'cluster.local', OWN), HOST)
-    names.blocks = parse(files, OWN)
+    names.blocks = parse(files, OWN, is_lenient=is_lenient)
     return names
 
 
@@ -76,8 +80,8 @@ def outcome(names: Names, question: str) -> str:
     if answer is None or answer.alias:
         asked = answer.alias if answer else name
         return f'{asked} at {" ".join(names.servers(name, asked))}'.strip()
-    assert not answer.records or answer.records[0].name == name
-    return ' '.join(record.data for record in answer.records) or answer.code
+    data = ' '.join(record.data for record in answer.records) or answer.code
+    return f'{data} as {answer.records[0].name}' if answer.records and answer.records[0].name != name else data
 
 
 def test_each_name_is_answered_by_its_rule():
@@ -96,7 +100,8 @@ def test_each_name_is_answered_by_its_rule():
         'www.shop.test': f'www.shop.test at {MACHINE}',
         'web.apps.test': WEB,
         'none.apps.test': 'NXDOMAIN',
-        'old-a.corp': f'new-a.example.com at {MACHINE}',
+        'old.corp': f'new.example.com at {MACHINE}',
+        'old-a.corp': f'old-a.example.com at {MACHINE}',
         'long.test': 'SERVFAIL',
         'one.test': '10.1.1.1',
         'one.test AAAA': 'fd00::1',
@@ -109,6 +114,82 @@ def test_each_name_is_answered_by_its_rule():
         'a.files.test': '10.3.3.3',
     }
     assert {question: outcome(names, question) for question in expected} == expected
+
+
+def override(text: str) -> dict[str, str]:
+    return {'Corefile': STOCK, 'a.override': text}
+
+
+def hosts(arguments: str = '', last: str = '') -> dict[str, str]:
+    return override(f'hosts {arguments} {{\n 10.1.1.1 one.test\n {last}\n}}')
+
+
+def shop(plugin: str) -> dict[str, str]:
+    return {'a.server': f'test {{\n rewrite name shop.test {WEB_NAME}\n {plugin}\n}}'}
+
+
+@pytest.mark.parametrize(
+    ('files', 'question', 'as_in_coredns', 'lenient'),
+    [
+        (hosts(), 'one.test', '10.1.1.1', '10.1.1.1'),
+        (hosts(), WEB_NAME, 'SERVFAIL', WEB),
+        (hosts(), 'example.com', 'SERVFAIL', f'example.com at {MACHINE}'),
+        (hosts(), '1.2.0.192.in-addr.arpa PTR', *[f'1.2.0.192.in-addr.arpa at {MACHINE}'] * 2),
+        (hosts(last='fallthrough'), WEB_NAME, WEB, WEB),
+        (hosts(last='fallthrough cluster.local'), WEB_NAME, WEB, WEB),
+        (hosts(last='fallthrough test'), WEB_NAME, 'SERVFAIL', WEB),
+        (hosts('NodeHosts test'), WEB_NAME, WEB, WEB),
+        (hosts('NodeHosts lan'), 'one.test', f'one.test at {MACHINE}', '10.1.1.1'),
+        (shop('errors'), 'shop.test', f'{WEB_NAME} at', WEB),
+        (shop('kubernetes cluster.local'), 'shop.test', WEB, WEB),
+        (shop('kubernetes in-addr.arpa'), 'shop.test', f'{WEB_NAME} at', WEB),
+        ({'Corefile': f'. {{\n forward . {MACHINE}\n}}'}, WEB_NAME, f'{WEB_NAME} at {MACHINE}', WEB),
+        ({'Corefile': 'test {\n errors\n}'}, WEB_NAME, f'{WEB_NAME} at', WEB),
+        (override(REGEX), 'web.test', f'{WEB} as {WEB_NAME}', WEB),
+        (override(f'{REGEX} answer auto'), 'web.test', WEB, WEB),
+        (override(rf'{REGEX} answer name (.*)\.ns\. {{1}}.test'), 'web.test', WEB, WEB),
+        (override(rf'{REGEX} answer name (.*)\.ns\. {{1}}.lan'), 'web.test', f'{WEB} as web.lan', WEB),
+        (override(rf'{REGEX} answer value (.*)\.ns\. {{1}}.test'), 'web.test', f'{WEB} as {WEB_NAME}', WEB),
+        (override(f'{REGEX} answer auto'), 'web.test SRV', '0 100 80 web.test.', f'0 100 80 {WEB_NAME}.'),
+        (override('rewrite name suffix test ns.svc.cluster.local'), 'web.test', f'{WEB} as {WEB_NAME}', WEB),
+        (override('rewrite name suffix test ns.svc.cluster.local answer auto'), 'web.test', WEB, WEB),
+        (override('rewrite name prefix old- w'), 'old-eb.ns.svc.cluster.local', 'NXDOMAIN', WEB),
+        (override('rewrite name substring old w'), 'oldeb.ns.svc.cluster.local', 'NXDOMAIN', WEB),
+        (override(f'rewrite continue name a.test web.test\n{REGEX} answer auto'), 'a.test', WEB, WEB),
+        (override(f'rewrite continue name a.test web.test\n{REGEX}'), 'a.test', f'{WEB} as {WEB_NAME}', WEB),
+    ],
+)
+def test_only_an_older_cluster_resolves_more_than_coredns(files, question, as_in_coredns, lenient):
+    assert outcome(names_of(files), question) == as_in_coredns
+    assert outcome(names_of(files, is_lenient=True), question) == lenient
+
+
+def test_a_cluster_is_lenient_if_its_service_was_made_without_the_annotation():
+    new = dns_service(OWN)
+    older = new | {'metadata': {'name': 'kube-dns'}}
+    replaced = older | {'spec': {'selector': {'k8s-app': 'kube-dns'}}}
+    assert [is_lenient(service) for service in (older, new, replaced, None)] == [True, False, False, False]
+
+
+def test_an_older_cluster_keeps_a_corefile_that_coredns_refuses_also_without_the_api(tmp_path):
+    async def scenario(plane):
+        config = NodeConfig(name='n', kubeconfig=Path('/unused'), data_dir=tmp_path)
+        data = {'a.override': 'hosts {\n fallthrough\n 10.1.1.1 one.test\n}'}
+        metadata = {'name': 'coredns-custom', 'namespace': 'kube-system'}
+        await plane.admin.create(CONFIGMAPS, {'metadata': metadata, 'data': data})
+        settings = DnsSettings(config, plane.admin, names := names_of({}))
+        running = plane.start(settings.run())
+        await asyncio.sleep(5)
+        assert outcome(names, 'one.test') == f'one.test at {MACHINE}'
+        settings.set_lenient(is_lenient=True)
+        await asyncio.sleep(5)
+        assert outcome(names, 'one.test') == '10.1.1.1'
+
+        await stop(running)
+        DnsSettings(config, plane.admin, names := names_of({})).set_lenient(is_lenient=True)
+        assert outcome(names, 'one.test') == '10.1.1.1'
+
+    run_virtually(scenario)
 
 
 @pytest.mark.parametrize(
@@ -124,6 +205,12 @@ def test_each_name_is_answered_by_its_rule():
         (f'forward . {OWN}', 'it is this server'),
         ('forward .', '1 to 15 servers'),
         ('hosts {\n a.test 10.0.0.1\n}', "line 2: 'a.test' is no IP address"),
+        ('rewrite name a b answer auto', 'only `rewrite name'),
+        ('rewrite name suffix a b auto', "unexpected 'auto'"),
+        ('rewrite name suffix a b answer name c', '`answer` takes'),
+        ('rewrite name suffix a b answer auto name b a', 'cannot be combined'),
+        ('hosts {\n fallthrough\n 10.0.0.1 a.test\n}', 'line 3: the entries of hosts must come before'),
+        ('hosts\nhosts', 'line 2: a block may have the plugin hosts only once'),
         ('hosts /etc/hosts', "no key 'hosts'"),
         ('kubernetes k8s.test', 'k8s.test needs a rewrite'),
         ('hosts {', 'closing brace is missing'),

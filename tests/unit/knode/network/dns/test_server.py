@@ -167,7 +167,7 @@ def addresses(answer: dns.message.Message) -> list[str]:
 
 async def test_only_queries_that_get_records_count_as_resolved(world):
     resolved = []
-    world.server.on_resolved = lambda name, kind, answer, client: resolved.append(name)
+    world.server.on_resolved = lambda name, answer: resolved.append(name)
     for name in ('web.ns.svc.cluster.local', 'none.ns.svc.cluster.local', 'example.com', 'none.example'):
         await ask(name)
     assert resolved == ['web.ns.svc.cluster.local', 'example.com']
@@ -409,7 +409,7 @@ def test_the_cost_of_an_answer_is_linear_in_ports_and_endpoints(kind):
 
 async def test_a_rewritten_name_gets_the_answer_of_its_stub_domain_under_its_own_name(world: SimpleNamespace) -> None:
     world.servers = []
-    rules = f'test {{\n rewrite name suffix .test .com\n forward com {OTHER}:{PORT}\n}}'
+    rules = f'test {{\n rewrite name suffix .test .com answer auto\n forward com {OTHER}:{PORT}\n}}'
     world.server.names.blocks = parse({'a.server': rules})
     for answer in (await ask('example.test'), *await ask_stream('example.test')):
         assert [rrset.to_text() for rrset in answer.answer] == ['example.test. 5 IN A 93.184.216.34']

@@ -234,15 +234,23 @@ async def test_the_host_name_is_the_same_in_the_kernel_the_variable_and_the_file
     [
         ('ClusterFirst', True, '10.96.0.10'),
         ('ClusterFirst', False, '127.96.0.10'),
-        ('Default', True, '10.96.0.10'),
+        ('Default', True, '10.96.0.0'),
         ('Default', False, '127.0.0.53'),
     ],
 )
 async def test_a_container_gets_a_name_server_that_its_network_reaches(start, policy, own_network, server):
-    node = {'pod_dns': '10.96.0.10', 'cluster_dns': '127.96.0.10'}
+    node = {'pod_dns': '10.96.0.10', 'cluster_dns': '127.96.0.10', 'dns_relay': '10.96.0.0'}
     files = {'/etc/resolv.conf': 'nameserver 127.0.0.53\n'}
     started = await start(pod={'dnsPolicy': policy}, own_network=own_network, node=node, files=files)
     assert f'nameserver {server}\n' in Path(started.mounts['/etc/resolv.conf'].source).read_text()
+
+
+@pytest.mark.parametrize('pod', [{'dnsPolicy': 'Default'}, {'hostNetwork': True}])
+@pytest.mark.parametrize(('is_lenient', 'server'), [(False, '10.96.0.0'), (True, '10.96.0.10')])
+async def test_cluster_dns_stands_in_for_the_machines_only_in_an_older_cluster(start, pod, is_lenient, server):
+    node = {'pod_dns': '10.96.0.10', 'dns_relay': '10.96.0.0', 'is_lenient': lambda: is_lenient}
+    started = await start(pod=pod, own_network=True, node=node, files={'/etc/resolv.conf': 'nameserver 127.0.0.53\n'})
+    assert Path(started.mounts['/etc/resolv.conf'].source).read_text() == f'nameserver {server}\n'
 
 
 async def test_a_program_of_the_machine_asks_no_daemon_of_the_machine_for_names(start):

@@ -1,0 +1,90 @@
+"""A pod whose policy is not cluster DNS gets the answers of the machine's resolver, also if that is on loopback.
+
+The machine is a network and mount namespace of this test.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+import yaml
+
+from kcore.contracts.capabilities import TRACED_ROW_START
+from tests.support.clusters import LocalCluster
+from tests.support.containers.refusals import AS_UBUNTU
+from tests.support.knode.network.two_hosts import two_hosts
+
+pytestmark = pytest.mark.needs('userns', 'busybox')
+
+RESOLVER = r"""
+import socket, socketserver, threading
+def answer(query):
+    question = query[12 : query.index(0, 12) + 5]
+    if not question.startswith(b'\7printer\3lan\0'):
+        return query[:2] + b'\x81\x83\0\1\0\0\0\0\0\0' + question
+    record = b'\xc0\x0c\0\1\0\1\0\0\0\5\0\4' + socket.inet_aton('192.0.2.7')
+    return query[:2] + b'\x81\x80\0\1\0\1\0\0\0\0' + question + record
+def over_udp(request, client, server):
+    request[1].sendto(answer(request[0]), client)
+def over_tcp(sock, client, server):
+    with sock.makefile('rb') as stream:
+        found = answer(stream.read(int.from_bytes(stream.read(2))))
+    sock.sendall(len(found).to_bytes(2) + found)
+threading.Thread(target=socketserver.UDPServer(('127.0.0.53', 53), over_udp).serve_forever).start()
+server = socketserver.TCPServer(('127.0.0.53', 53), over_tcp)
+print(flush=True)
+server.serve_forever()
+"""
+LOOKUPS = """
+until getent ahostsv4 printer.lan. >/dev/null; do sleep 0.1; done
+for name in printer.lan kubernetes.default.svc.cluster.local; do
+    for options in '' use-vc; do RES_OPTIONS=$options getent ahostsv4 $name. >/dev/null; printf '%s ' $?; done
+done
+"""
+POLICIES = {
+    'default': {'dnsPolicy': 'Default'},
+    'host': {'hostNetwork': True},
+    'host-first': {'hostNetwork': True, 'dnsPolicy': 'ClusterFirstWithHostNet'},
+    'first': {},
+}
+ONLY_MACHINE = '0 0 2 2 '
+BOTH = '0 0 0 0 '
+
+
+def _lookups(cluster, name, spec):
+    """The exit codes of looking up a name of the machine and one of the cluster, each by UDP and by TCP."""
+    container = {'name': 'c', 'image': 'host:/bin/sh', 'args': ['-c', LOOKUPS]}
+    metadata = {'name': name, 'annotations': {'kubeling.dev/network': 'own'}}
+    spec = spec | {'restartPolicy': 'Never', 'containers': [container]}
+    manifest = cluster.data.with_name('pod.yaml')
+    manifest.write_text(yaml.safe_dump({'apiVersion': 'v1', 'kind': 'Pod', 'metadata': metadata, 'spec': spec}))
+    cluster.kctl('apply', '-f', str(manifest))
+    cluster.kctl('wait', f'pod/{name}', '--for=jsonpath={.status.phase}=Succeeded', '--timeout=90s')
+    return cluster.kctl('logs', name).stdout
+
+
+@pytest.mark.parametrize('network', ['private', 'loopback'])
+@pytest.mark.parametrize('sandbox', [(), AS_UBUNTU], ids=['namespaces', 'traced'])
+def test_only_the_policies_of_cluster_dns_resolve_a_service(tmp_path, port_bases, network, sandbox):
+    settings = tmp_path / 'resolv.conf'
+    settings.write_text('nameserver 127.0.0.53\n')
+    with_settings = 'unshare', '--mount', 'sh', '-c', 'mount --bind "$0" /etc/resolv.conf && exec "$@"', str(settings)
+    cluster = LocalCluster(tmp_path / 'cluster', next(port_bases))
+    with two_hosts() as (machine, _):
+        cluster.prefix = (*machine, *with_settings, *sandbox)
+        with subprocess.Popen([*machine, sys.executable, '-c', RESOLVER], stdout=subprocess.PIPE) as resolver:
+            try:
+                resolver.stdout.readline()
+                printed = cluster.up('--stores', '1', '--nodes', '1', '--pod-network', network).stderr
+                assert (TRACED_ROW_START in printed) == bool(sandbox)
+                found = {name: _lookups(cluster, name, spec) for name, spec in POLICIES.items()}
+                cluster.kctl('-n', 'kube-system', 'annotate', 'service/kube-dns', 'kubeling.dev/lenient-')
+                cluster.kctl('caught-up')
+                in_older_cluster = _lookups(cluster, 'older', POLICIES['default'])
+            finally:
+                resolver.kill()
+                cluster.down()
+    assert found == {'default': ONLY_MACHINE, 'host': ONLY_MACHINE, 'host-first': BOTH, 'first': BOTH}
+    assert in_older_cluster == BOTH
