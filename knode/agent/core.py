@@ -240,7 +240,6 @@ class AgentParts:
             node=host.node_network,
             address_map=platform.address_map,
             release=client.release,
-            gaps=self._gaps,
         )
 
     def _emit(self, level: EventType, reason: str, text: str) -> None:

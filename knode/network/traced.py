@@ -196,9 +196,13 @@ class TracedNetwork:
         """Connect to a port of a pod's localhost, as one of its containers would. Raises OSError."""
         kind = socket.SOCK_STREAM
         localhost = loopback.localhosts(self.map.real(pod))[LOCALHOST]
-        with contextlib.suppress(ConnectionRefusedError):  # a listener on all addresses is at the pod's address
+        try:
             return await _dial(kind, localhost, real_endpoint(self.map, kind, (localhost, port)))
-        return await _dial(kind, localhost, real_endpoint(self.map, kind, (pod, port)))
+        except ConnectionRefusedError:
+            server = real_endpoint(self.map, kind, (pod, port))  # a listener on all addresses is at the pod's address
+            if loopback.is_marked(loopback.exact_mark(server)):
+                raise
+        return await _dial(kind, localhost, server)
 
     def listen(self, pod: str, port: int) -> socket.socket:
         """Listen at a port of a pod on its behalf. Raises OSError."""

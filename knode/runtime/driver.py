@@ -401,8 +401,7 @@ class RuntimeDriver(Protocol):
     async def connect(self, handle: Handle, port: int, *, client: str = '') -> socket.socket:
         """A non-blocking connection to a port of the pod, from the address `client`. No other pod can answer it.
 
-        client: LOCALHOST also reaches what listens only on localhost in a pod with its own network. Raises: OSError,
-        NetworkError.
+        client: LOCALHOST dials the localhost of a pod with its own network. Raises: OSError, NetworkError.
         """
 
     async def listen(self, handle: Handle, port: int) -> socket.socket:

@@ -11,7 +11,6 @@ import contextlib
 import ssl
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +21,6 @@ from multidict import CIMultiDict
 from kclient.release import Release
 from kcore import installation
 from kcore.contracts.components import Runs
-from kcore.contracts.gap_recorder import GapRecorder
 from kcore.env import Env
 from kcore.features import zpages
 from kcore.meta.objects import get_path
@@ -43,7 +41,6 @@ from knode.pods.witnessed import STATUS_LISTS
 from knode.pods.workers import Workers
 from knode.runtime.driver import ContainerRecord
 from knode.server.access import AccessControl
-from knode.server.forward_gap import record_forward_gap
 from knode.server.nodelogs import NodeLogs
 from knode.server.stats import StatsHandlers
 from knode.server.traffic import Traffic
@@ -77,9 +74,7 @@ class NodeServer:
         node: NodeNetwork | None = None,
         address_map: AddressMap | None = None,
         release: Release | None = None,
-        gaps: GapRecorder | None = None,
     ) -> None:
-        self._on_forwarded = partial(record_forward_gap, gaps) if gaps else None
         self._node = node
         self._release = release or Release()
         self._started = env.clock.wall()
@@ -130,7 +125,7 @@ class NodeServer:
     async def _stream(self, request: web.Request) -> web.StreamResponse:
         from knode.server.streams.handlers import StreamHandlers  # noqa: PLC0415 — most agents never serve a stream
 
-        return await StreamHandlers(self._workers, self._node, self._on_forwarded).serve(request)
+        return await StreamHandlers(self._workers, self._node).serve(request)
 
     def _reading(self, app: web.Application) -> web.Application:
         """Add the routes that the read-only port has, too."""

@@ -20,7 +20,7 @@ from knode.pods.workers import Workers
 from knode.runtime.driver import ContainerRecord, Handle, Streams
 from knode.server.streams import portchannels, portforward
 from knode.server.streams.channels import OFFER, V5, Channels
-from knode.server.streams.podports import OnForwarded, PodPorts, relay
+from knode.server.streams.podports import PodPorts, relay
 from knode.server.streams.portforward import TUNNELLED
 from knode.server.streams.remote import STDERR, STDOUT, RemoteStreams, exit_status, failure
 from knode.server.streams.spdy_remote import SpdyStreams
@@ -42,10 +42,7 @@ class NotRunningError(NodeError):
 
 
 class StreamHandlers:
-    def __init__(
-        self, workers: Workers, node: NodeNetwork | None = None, on_forwarded: OnForwarded | None = None
-    ) -> None:
-        self._on_forwarded = on_forwarded
+    def __init__(self, workers: Workers, node: NodeNetwork | None = None) -> None:
         self._workers = workers
         self._node = node
 
@@ -92,7 +89,7 @@ class StreamHandlers:
         return await relay(request, address, partial(self._node.connect, address, port), tls=tls)
 
     async def _forward(self, request: web.Request) -> web.StreamResponse:
-        pod = PodPorts(self._pod(request), self._on_forwarded)
+        pod = PodPorts(self._pod(request))
         if asks_for_spdy(request) or TUNNELLED in request.headers.get(OFFER, ''):
             return await portforward.serve(request, pod)
         if _is_websocket(request):

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
+import os
 import socket
 import ssl
 from collections.abc import Awaitable, Callable
@@ -14,10 +16,12 @@ from functools import partial
 
 from aiohttp import web
 
-from kcore.ip import join_address
+from kcore.contracts.programs import HELLO, is_stand_in
+from kcore.ip import IPV4, join_address
 from kcore.network import switching
 from kcore.network.endings import connect_socket
 from kcore.network.trust import foreign_client
+from knode.network.netns.listening import has_listener
 from knode.node.errors import os_text
 from knode.node.linux.permits import API_CLIENT
 from knode.pods.state import PodState
@@ -25,16 +29,11 @@ from knode.runtime.driver import LOCALHOST
 
 CONNECT_TIMEOUT_S = 5.0
 """The time for connecting to a pod's port. Port forwarding reports a timeout on its error channel."""
-OnForwarded = Callable[[PodState, socket.socket], None]
-"""Gets the first connection to each forwarded port."""
 
 
 class PodPorts:
-    def __init__(self, state: PodState, on_forwarded: OnForwarded | None = None) -> None:
+    def __init__(self, state: PodState) -> None:
         self._state = state
-        self._on_forwarded = on_forwarded
-        self._reached: set[int] = set()
-        """The forwarded ports that have taken a connection."""
 
     def error(self, port: int, reason: str) -> str:
         """The text for the client's error stream. Tools look for its first words."""
@@ -45,24 +44,36 @@ class PodPorts:
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 connection = switching.DuplexStream(half_open=True)
-                sock = await self._dial_inside(port)
-                if self._on_forwarded and port not in self._reached:
-                    self._reached.add(port)
-                    self._on_forwarded(self._state, sock)
-                await connect_socket(sock, connection)
+                await connect_socket(await self._dial_inside(port), connection)
                 return connection
         except TimeoutError:
             reason = 'i/o timeout'
         except OSError as e:
             reason = f'connect: {os_text(e)}'
-        target = join_address(self._state.address, port)
+        target = join_address(LOCALHOST if self._is_at_localhost() else self._state.address, port)
         raise OSError(self.error(port, f'failed to connect to {target} inside the pod: dial tcp {target}: {reason}'))
 
+    def _is_at_localhost(self) -> bool:
+        """Whether only a server that listens on localhost is reached, as with containerd.
+
+        Stand-ins and host programs bind the pod's address, as must a pod that has the machine's network unasked.
+        """
+        state = self._state
+        facts = [records[-1].facts for records in state.records().values()]
+        runs_images = all(one.own_root and not is_stand_in(one.image_id) and one.image != HELLO for one in facts)
+        return runs_images and (state.own_network or bool(state.pod['spec'].get('hostNetwork')))
+
     async def _dial_inside(self, port: int) -> socket.socket:
-        """Connect to the pod's localhost if it has its own, and otherwise to its IP address."""
-        if self._state.own_network:
-            with contextlib.suppress(ConnectionRefusedError):  # the program may listen on the pod's IP address alone
+        state = self._state
+        if state.own_network:
+            try:
                 return await self._dial(port, LOCALHOST)
+            except ConnectionRefusedError:
+                if self._is_at_localhost():
+                    raise
+        # The machine's localhost is not dialled, since any program may listen there.
+        elif self._is_at_localhost() and _listens_only_at(state.address, port):
+            raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
         return await self._dial(port)
 
     async def _dial(self, port: int, client: str = '') -> socket.socket:
@@ -79,6 +90,14 @@ class PodPorts:
         """Upgrade the request to a connection to the pod's address."""
         client = API_CLIENT if self._state.own_network else ''
         return await relay(request, self._state.address, partial(self._dial, port, client), tls=tls)
+
+
+def _listens_only_at(address: str, port: int) -> bool:
+    """Whether a server of the machine's network has bound this address, and none has bound localhost."""
+    try:
+        return IPV4.is_address(address) and has_listener(address, port) and not has_listener(LOCALHOST, port)
+    except OSError:  # a kernel without sock_diag
+        return False
 
 
 async def relay(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import socket
 import subprocess
 
 import pytest
@@ -17,7 +18,6 @@ from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, WITHIN_S, World, condition, first, says
 from tests.support.containers.servers import VALIDATING, WEBHOOK, patiently, probed, refusal
 from tests.support.hush import hushed
-from tests.support.knode.network.gaps import failing_cases
 
 PAGE = '<h1>Welcome to nginx!</h1>'
 
@@ -61,10 +61,10 @@ async def test_replicas_on_one_port_all_serve_and_a_silent_pod_stays_unready(pod
 async def test_probes_reach_a_low_port_and_port_forward_the_localhost_of_the_pod(pods):
     probes = probed(httpGet={'port': 80}) | {'startupProbe': {'tcpSocket': {'port': 80}, 'periodSeconds': 1}}
     script = """
-import http.server, os, socketserver, threading
+import http.server, socket, socketserver, threading
 with open('index.html', 'w') as page:
     print('here', file=page)
-for address in (('127.0.0.1', 81), ('0.0.0.0', 82), (os.environ['POD_IP'], 80)):
+for address in (('127.0.0.1', 81), ('0.0.0.0', 82), (socket.gethostname(), 80)):
     server = socketserver.ThreadingTCPServer(address, http.server.SimpleHTTPRequestHandler)
     threading.Thread(target=server.serve_forever).start()
 threading.Event().wait()
@@ -73,15 +73,17 @@ threading.Event().wait()
     await pods.ready('p')
     argv = [pods.machine.kubectl_path, '-n', pods.namespace, 'port-forward', '--address=127.0.0.1', 'p']
     argv += [':81', ':82', ':80']
-    is_gap = []
-    with subprocess.Popen(argv, env=pods.machine.environment, stdout=subprocess.PIPE, text=True) as forward:
+    pipes = {'stdout': subprocess.PIPE, 'stderr': subprocess.PIPE}
+    with subprocess.Popen(argv, env=pods.machine.environment, text=True, **pipes) as forward:
         try:
-            for line in [forward.stdout.readline() for _ in range(3)]:
-                assert (await ask('127.0.0.1', int(line.split(':')[1].split()[0]))).endswith('here\n')
-                is_gap.append(f'Pod {pods.namespace}/p: Port-forward' in ' '.join(failing_cases(pods.machine.data)))
+            *served, only_at_address = [int(forward.stdout.readline().split(':')[1].split()[0]) for _ in range(3)]
+            for port in served:
+                assert (await ask('127.0.0.1', port)).endswith('here\n')
+            with socket.create_connection(('127.0.0.1', only_at_address)) as client:
+                client.sendall(b'GET / HTTP/1.0\r\n\r\n')
+                assert 'dial tcp 127.0.0.1:80: connect: connection refused' in forward.communicate(timeout=30)[1]
         finally:
             forward.kill()
-    assert is_gap == [False, False, True]
 
 
 async def test_why_says_on_which_address_and_port_a_program_listens(pods):
