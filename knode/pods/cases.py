@@ -15,7 +15,6 @@ class GapCase(Enum):
         Gap.LOCAL_IMAGES,
         'A loaded image ran under the pull policy Always, with which a kubelet asks the registry. Use IfNotPresent.',
     )
-    POD_IP = Gap.POD_EXTRAS, 'A command reads $POD_IP, which the pod does not declare. Set it from status.podIP.'
     BINARY_VARIABLE = (
         Gap.POD_EXTRAS,
         'A variable is not UTF-8, which some kubelets and runtimes refuse. Check that its Secret is base64.',

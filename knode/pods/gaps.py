@@ -9,7 +9,6 @@ from pathlib import PurePosixPath
 
 from kcore.contracts.gaps import Gap
 from kcore.contracts.programs import is_stand_in, needs_machine
-from kcore.meta.objects import Obj, get_path
 from knode.node.linux.userns import UserIdMode
 from knode.pods.cases import GapCase
 from knode.runtime.driver import Capabilities, ContainerSpec, Limits
@@ -28,9 +27,6 @@ GAP_OF_EVENT: Mapping[str, Gap] = {
     'ReadOnlyNotEnforced': Gap.DEVICES,
 }
 """The reasons of a pod's Events that stand for a gap."""
-_HANDLERS = ('livenessProbe', 'readinessProbe', 'startupProbe', 'lifecycle.postStart', 'lifecycle.preStop')
-_READS_POD_IP = re.compile(r'\$(POD_IPS?)\b|\$\{(POD_IPS?)\b(?!:?[-=+])')
-"""A shell's reference without a default. `$(POD_IP)` is not one: as on Kubernetes, only declared names replace it."""
 _SURROGATE = re.compile('[\udc80-\udcff]')
 """Stands for a byte that is not UTF-8."""
 
@@ -61,21 +57,11 @@ def cases_of(facts: AttemptFacts, limits: Limits, can: Capabilities) -> Iterator
         yield GapCase.PIDS_LIMIT
 
 
-def cases_of_variables(c: Obj, declared: Mapping[str, str]) -> Iterator[GapCase]:
+def cases_of_variables(declared: Mapping[str, str]) -> Iterator[GapCase]:
     """The cases that follow from a container's variables. declared: those of its pod and its image."""
-    commands = [(*(c.get('command') or ()), *(c.get('args') or ()))]
-    commands += [get_path(c, f'{key}.exec.command') or () for key in _HANDLERS if key.partition('.')[0] in c]
-    if any(_reads_undeclared_address(' '.join(words), declared) for words in commands):
-        yield GapCase.POD_IP
     values = ''.join(declared.values())
     if not values.isascii() and _SURROGATE.search(values):
         yield GapCase.BINARY_VARIABLE
-
-
-def _reads_undeclared_address(script: str, declared: Mapping[str, str]) -> bool:
-    names = {plain or braced for plain, braced in _READS_POD_IP.findall(script)} - declared.keys()
-    # A script that has the name without `$` sets it itself, as by `POD_IP=…` or `read POD_IP`.
-    return any(not re.search(rf'(?<![\w${{]){name}\b|\b{name}:?=', script) for name in names)
 
 
 def has_files_below_image_volume(spec: ContainerSpec) -> bool:

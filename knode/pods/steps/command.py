@@ -31,7 +31,7 @@ class Command:
         c = container.spec
         env = await variables(self._host, state, c)
         if not state.driver.capabilities.simulated:
-            for case in cases_of_variables(c, {**container.image.env, **env}):
+            for case in cases_of_variables({**container.image.env, **env}):
                 self._host.record_pod_case(case, state.pod)
         whole = {**spec.env, **env}
         if spec.root is not None and whole.get('HOME') == '':  # as in runc, the user's account then names it

@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from dataclasses import replace
 
+from kcore.contracts.programs import is_machine_program, is_stand_in
 from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
@@ -14,10 +15,13 @@ from knode.runtime.driver import ContainerSpec
 
 async def surroundings(host: NodeServices, state: PodState, container: Container, spec: ContainerSpec) -> Described:
     hostname = etc.hostname(state.pod, own_network=state.own_network, domain=host.cluster_domain)
-    env = {'HOSTNAME': hostname or socket.gethostname(), 'POD_IP': state.address}
-    addresses = host.pod_ips(state.address)
-    if len(addresses) > 1:
-        env['POD_IPS'] = ','.join(addresses)
+    env = {'HOSTNAME': hostname or socket.gethostname()}
+    # Stand-ins and host programs bind the pod's address, since they may have the machine's network.
+    if is_stand_in(container.image.id) or is_machine_program(container.spec['image']) or host.is_lenient():
+        env['POD_IP'] = state.address
+        addresses = host.pod_ips(state.address)
+        if len(addresses) > 1:
+            env['POD_IPS'] = ','.join(addresses)
     if spec.root is None:
         env |= _directories(state, spec)
     cwd = container.spec.get('workingDir') or env.get('HOME') or spec.cwd

@@ -20,9 +20,9 @@
   there: CreateContainerError|ContainerStatusUnknown|ContainersNotReady|Warning Failed main|never Ready
 - {row: A container restarts as soon as its back-off ends, scenario: the back-off grows, key: ^seconds}
 - {row: A change of a mounted ConfigMap or Secret arrives, scenario: a changed ConfigMap arrives late, key: grep red}
-- row: Containers get the variables `POD_IP` and `KUBELING_CONTAINER`
+- row: Containers get the variable `KUBELING_CONTAINER`
   scenario: all variables of a plain pod
-  here: '^exit 0: HOME HOSTNAME KUBELING_CONTAINER (KUBERNETES_\w+ ){8}PATH POD_IP$'
+  here: '^exit 0: HOME HOSTNAME KUBELING_CONTAINER (KUBERNETES_\w+ ){8}PATH$'
 - {row: A traced pod has no `/dev/mqueue`, pods: tracing, key: ls -d /dev/mqueue}
 - row: The last status of a deleted pod has no `lastState`
   key: 'status: at the end'

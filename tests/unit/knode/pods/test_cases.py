@@ -14,8 +14,6 @@ from knode.pods.volumes import overfull
 from tests.support.knode.gaps import NodeGaps, assert_reported
 from tests.support.knode.pods.starting import IMAGE, PROGRAM, ROOT, SIMULATED, TRACED, start  # noqa: F401 — fixture
 
-READS_POD_IP = 'Pod default/p: A command reads $POD_IP'
-DECLARED = {'env': [{'name': 'POD_IP', 'valueFrom': {'fieldRef': {'fieldPath': 'status.podIP'}}}]}
 MI = 1 << 20
 
 
@@ -34,10 +32,6 @@ def run(start, gaps):  # noqa: F811 — fixture
     return run
 
 
-def shell(script):
-    return {'command': ['sh', '-c', script]}
-
-
 @pytest.mark.parametrize(
     ('image', 'can', 'words'),
     [
@@ -52,34 +46,6 @@ def shell(script):
 async def test_a_host_program_is_a_gap_unless_it_is_our_example(run, gaps, image, can, words):
     await run(image=image, can=can)
     assert_reported(gaps, words)
-
-
-@pytest.mark.parametrize(
-    ('container', 'words'),
-    [
-        (shell('serve --bind $POD_IP'), READS_POD_IP),
-        ({'args': ['-c', 'serve --bind "${POD_IP}:80"']}, READS_POD_IP),
-        (shell('echo ${POD_IPS%,*}'), READS_POD_IP),
-        (shell('MY_POD_IP=$POD_IP serve'), READS_POD_IP),
-        ({'readinessProbe': {'exec': shell('nc -z $POD_IP 80')}}, READS_POD_IP),
-        ({'lifecycle': {'preStop': {'exec': shell('leave $POD_IP')}}}, READS_POD_IP),
-        (shell('serve --bind $POD_IP') | DECLARED, ''),
-        (shell('POD_IP=$(hostname -i); serve --bind $POD_IP'), ''),
-        (shell('hostname -i | while read POD_IP; do echo $POD_IP; done'), ''),
-        (shell(': ${POD_IP:=0.0.0.0}; serve --bind $POD_IP'), ''),
-        (shell('serve --bind ${POD_IP:-0.0.0.0}'), ''),
-        (shell('echo $MY_POD_IP $POD_IPV4'), ''),
-        ({'args': ['--bind=$(POD_IP)'], 'readinessProbe': {'tcpSocket': {'port': 80}}}, ''),
-    ],
-)
-async def test_a_command_that_reads_the_pods_address_has_to_declare_it(run, gaps, container, words):
-    await run(container)
-    assert_reported(gaps, words)
-
-
-async def test_an_image_may_declare_the_pods_address(run, gaps):
-    await run(shell('serve --bind $POD_IP'), image=replace(IMAGE, env={'POD_IP': '0.0.0.0'}))
-    assert_reported(gaps, '')
 
 
 @pytest.mark.parametrize(('value', 'words'), [(b'\xa5\xab', 'is not UTF-8'), ('Grüße'.encode(), '')])

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from kclient.errors import ClientError
+from kcore.contracts.programs import STAND_IN
 from knode.images.catalogue import DEFAULT_PATH, stand_in
 from knode.runtime.driver import Limits, Mount
 from tests.support.knode.pods.starting import BARE, IMAGE, PROGRAM, RANGE, ROOT, SIMULATED, SINGLE, TRACED
@@ -79,9 +80,22 @@ async def test_a_variable_may_come_from_a_file_in_an_empty_dir(start):
     assert (await start({'env': [{'name': 'A', 'valueFrom': source}]}, pod=pod)).spec.env['A'] == '1'
 
 
-async def test_a_pod_with_two_addresses_is_told_both(start):
+@pytest.mark.parametrize(
+    ('image', 'is_lenient', 'address'),
+    [
+        (IMAGE, False, None),
+        (IMAGE, True, '127.64.0.2'),
+        (PROGRAM, False, '127.64.0.2'),
+        (replace(IMAGE, id=f'{STAND_IN}nginx'), False, '127.64.0.2'),
+    ],
+)
+async def test_an_image_is_told_its_address_only_in_an_older_cluster(start, image, is_lenient, address):
+    assert (await start(image=image, node={'is_lenient': lambda: is_lenient})).spec.env.get('POD_IP') == address
+
+
+async def test_a_program_with_two_addresses_is_told_both(start):
     addresses = SimpleNamespace(host_ips=lambda ip: (ip,), addresses_of=lambda ip: (ip, 'fd00::2'))
-    env = (await start(node={'addresses': addresses})).spec.env
+    env = (await start(image=PROGRAM, node={'addresses': addresses})).spec.env
     assert (env['POD_IP'], env['POD_IPS']) == ('127.64.0.2', '127.64.0.2,fd00::2')
 
 
