@@ -1,9 +1,9 @@
 """Applies a container's securityContext. Each setting is honoured, reported or refused, never silently dropped.
 
 A container of a privileged agent keeps the capabilities that container engines give by default, plus `add`, minus
-`drop`; the others leave its bounding set. A default profile that is not applied (AppArmor; seccomp for programs of the
-machine) is announced by an event, and so is what container engines ignore: SELinux options without SELinux, unknown
-capabilities. A named profile is refused, since the pod relies on it.
+`drop`; the others leave its bounding set. AppArmor's default profile is not applied. That is announced by an event, and
+so is what container engines ignore: SELinux options without SELinux, unknown capabilities.
+A named profile is refused, since the pod relies on it.
 Source: capabilities(7), containerd oci.WithDefaultSpec.
 """
 
@@ -174,10 +174,9 @@ def unknown_capabilities(security: Obj) -> str:
 
 def announcements(security: Obj, can: Capabilities) -> list[str]:
     """Event texts for settings that are not enforced, but only ask for a default or only take access away."""
-    asked = [
-        k for k in ('seccompProfile', 'appArmorProfile') if (security.get(k) or {}).get('type') == 'RuntimeDefault'
-    ]
-    found = [f'{k} RuntimeDefault is not enforced for this container' for k in asked]
+    found = []
+    if (security.get('appArmorProfile') or {}).get('type') == 'RuntimeDefault':
+        found.append('appArmorProfile RuntimeDefault is not enforced for this container')
     if security.get('seLinuxOptions'):
         found.append('seLinuxOptions are ignored: this node sets no SELinux labels')
     strange = set(groups(security)) - {os.getegid(), *os.getgroups()}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, get_path
 from knode.node.errors import ContainerConfigError, RunError
 from knode.node.linux.userns import UserIdMode, has_all_ids
 from knode.pods import impossible, security
@@ -39,6 +39,7 @@ async def privileges(state: PodState, container: Container, spec: ContainerSpec)
         spec,
         no_new_privs=context.get('allowPrivilegeEscalation') is False,
         read_only_root=bool(context.get('readOnlyRootFilesystem')),
+        seccomp=not context.get('privileged') and get_path(context, 'seccompProfile.type') == 'RuntimeDefault',
     )
     if spec.root is None:
         spec, notes = _of_program(state, container.spec, context, spec)
@@ -61,6 +62,8 @@ def _of_program(state: PodState, c: Obj, context: Obj, spec: ContainerSpec) -> D
         gid=gid,
         groups=groups,
         capabilities=security.bounding(context, can),
+        # Outside a sandbox it may lack SYS_ADMIN, without which only such a process can install a filter.
+        no_new_privs=spec.no_new_privs or (spec.seccomp and not can.has_mounts),
         facts=replace(spec.facts, user=security.identity(uid, gid, groups)),
     )
     return spec, [Note('SecurityNotEnforced', text) for text in security.announcements(context, can)]
@@ -92,11 +95,10 @@ def _of_image(state: PodState, c: Obj, context: Obj, spec: ContainerSpec, root: 
         groups=groups,
         capabilities=security.bounding(context, can),
         privileged=privileged,
-        seccomp=not privileged and (context.get('seccompProfile') or {}).get('type') == 'RuntimeDefault',
         own_users=own_users,
         unmasked=own_users and context.get('procMount') == 'Unmasked',
     )
-    notes = [Note('SecurityNotEnforced', t) for t in security.announcements({**context, 'seccompProfile': None}, can)]
+    notes = [Note('SecurityNotEnforced', t) for t in security.announcements(context, can)]
     if privileged and can.ids in {UserIdMode.SINGLE, UserIdMode.RANGE}:
         notes.append(ROOTLESS)
     if can.is_traced and security.needs_kernel(context):

@@ -52,7 +52,8 @@ def take(spec: Mapping[str, Any], users: Users) -> dict[str, int]:
         host.bound_capabilities(spec['capabilities'])
     emulated = bool(spec.get('one_id') and spec.get('root'))
     if spec.get('seccomp'):  # before the change of user: it takes CAP_SYS_ADMIN
-        seccomp.install(seccomp_profile.default_profile(spec['capabilities'], but=['setns'] if emulated else ()))
+        kept = spec.get('capabilities') or ()  # a host program of an ordinary user has none
+        seccomp.install(seccomp_profile.default_profile(kept, but=['setns'] if emulated else ()))
     if emulated:
         deny_setns = bool(spec.get('seccomp')) and seccomp_profile.SYS_ADMIN not in spec['capabilities']
         listener = single_user.emulate(deny_setns=deny_setns)

@@ -7,11 +7,13 @@ import os
 import pty
 import re
 import subprocess
+import sys
 
 import psutil
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS
+from kcore.tracing.syscalls import SYSCALL_NUMBERS
 from scripts.lab.waiting import until
 from tests.support.conformance.pods import ended, first, says
 from tests.support.containers.isolation import built, secured
@@ -142,6 +144,15 @@ async def test_a_restricted_security_context_holds_for_exec_too(pods):
         'Operation not permitted',
         'eyJ',
     ]
+
+
+@pytest.mark.parametrize('image', ['host:/bin/sh', 'docker.io/library/debian'])
+async def test_the_default_seccomp_profile_holds_for_a_program_of_the_machine(pods, image):
+    # With these arguments keyctl fails either way, but only a filter says that it is not permitted.
+    call = f'libc.syscall({SYSCALL_NUMBERS["keyctl"]}, -1); print(ctypes.get_errno() == errno.EPERM)'
+    script = f"{sys.executable} -ISc 'import ctypes, errno; libc = ctypes.CDLL(None, use_errno=True); {call}'"
+    assert await pods.script(script, image=image, **secured(seccompProfile={'type': 'RuntimeDefault'})) == ['True']
+    assert await pods.script(script, 'unconfined', image=image) == ['False']
 
 
 @pytest.mark.needs('mount')

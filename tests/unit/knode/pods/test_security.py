@@ -110,10 +110,10 @@ def test_a_tenant_gains_nothing_by_a_user_namespace_that_has_the_ids_of_the_node
 
 
 def test_a_default_profile_is_announced_as_not_enforced():
-    context = {'seccompProfile': {'type': 'RuntimeDefault'}, 'appArmorProfile': {'type': 'Unconfined'}}
+    context = {'seccompProfile': {'type': 'RuntimeDefault'}, 'appArmorProfile': {'type': 'RuntimeDefault'}}
     security.check(context, USER)
     (text,) = security.announcements(context, ROOT)
-    assert text.startswith('seccompProfile RuntimeDefault is not enforced')
+    assert text.startswith('appArmorProfile RuntimeDefault is not enforced')
 
 
 @pytest.mark.parametrize(

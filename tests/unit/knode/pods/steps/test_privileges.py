@@ -39,6 +39,13 @@ async def test_each_switch_of_the_security_context_reaches_the_driver(secured, c
     assert started.remarks == []
 
 
+@pytest.mark.parametrize(('can', 'no_new_privs'), [(ROOT, False), (SINGLE, False), (BARE, True)])
+async def test_a_host_program_gets_the_default_seccomp_profile(secured, can, no_new_privs):
+    started = await secured(SECCOMP, can=can, image=PROGRAM)
+    assert (started.spec.seccomp, started.spec.no_new_privs) == (True, no_new_privs)
+    assert 'SecurityNotEnforced' not in started.remarks
+
+
 @pytest.mark.parametrize(
     ('of_image', 'context', 'user'),
     [
@@ -120,7 +127,6 @@ async def test_a_program_gets_the_ids_and_capabilities_that_it_asks_for(secured)
         (TRACED, IMAGE, {'privileged': True}, 'SecurityNotEnforced', 'no real privileges'),
         (TRACED, IMAGE, {'capabilities': {'add': ['NET_ADMIN']}}, 'SecurityNotEnforced', 'no real privileges'),
         (SINGLE, IMAGE, {'fsGroup': 5}, 'SingleUser', 'one user id'),
-        (ROOT, PROGRAM, SECCOMP, 'SecurityNotEnforced', 'seccompProfile RuntimeDefault'),
         (ROOT, IMAGE, {'appArmorProfile': {'type': 'RuntimeDefault'}}, 'SecurityNotEnforced', 'appArmorProfile'),
         (ROOT, IMAGE, {'capabilities': {'add': ['CAP_KILL']}}, 'UnknownCapability', 'leave out the prefix CAP_'),
     ],
