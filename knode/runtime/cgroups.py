@@ -128,7 +128,21 @@ class Cgroups:
 
     @staticmethod
     def of_agent(env: Env, data_dir: Path) -> Cgroups:
-        return Cgroups(env, automatic(env, data_dir))
+        groups = Cgroups(env, automatic(env, data_dir))
+        if not delegation.applies():  # there the weight belongs to the scope around the agent and its pods
+            groups.follow_nice(os.nice(0))
+        return groups
+
+    def follow_nice(self, nice: int) -> None:
+        """Give all pods together the weight of a process with this nice value, which counts only inside a group."""
+        root = self._roots.get('cpu')
+        if root is None:
+            return
+        name, usual = ('cpu.weight', delegation.USUAL_WEIGHT) if self._unified else ('cpu.shares', shares(1000))
+        try:
+            _write(root / name, str(delegation.weight_at(nice, usual)))
+        except OSError as e:
+            log.warning('weight of the pods not set', path=str(root), err=e.strerror)
 
     def close(self) -> None:
         if self.automatic:

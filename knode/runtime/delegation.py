@@ -35,6 +35,8 @@ WAIT_S = 10.0
 POLL_S = 0.005
 MANAGER = ('org.freedesktop.systemd1', '/org/freedesktop/systemd1', 'org.freedesktop.systemd1.Manager')
 DROP_IN = '/etc/systemd/system/user@.service.d'
+USUAL_WEIGHT = 100
+"""The CPU weight of a new group of version 2."""
 
 
 def applies() -> bool:
@@ -45,6 +47,11 @@ def applies() -> bool:
 def name_of(data_dir: Path) -> str:
     """The name of an agent's scope, and of the group above its pods."""
     return f'kubeling-{short_hash(str(data_dir))}'
+
+
+def weight_at(nice: int, usual: int = USUAL_WEIGHT) -> int:
+    """The CPU weight that equals a nice value. Each step is a factor of 1.25. Source: sched(7)."""
+    return max(1, round(usual / 1.25**nice))
 
 
 def group_of(pid: int | str = 'self') -> Path:
@@ -98,6 +105,8 @@ async def _enter_scope(env: Env, scope: str, unit: str) -> Path:
         ('TasksMax', 't', str((1 << 64) - 1)),
         ('CollectMode', 's', 'inactive-or-failed'),
     ]
+    if os.nice(0):
+        properties.append(('CPUWeight', 't', str(weight_at(os.nice(0)))))
     if unit.endswith('.service'):  # at a shutdown the service stops first, and ends the pods in order
         properties.append(('Before', 'as', '1', unit))
     arguments = (scope, 'fail', str(len(properties)), *(word for words in properties for word in words), '0')

@@ -61,6 +61,28 @@ def unified(env, tmp_path, monkeypatch) -> Cgroups:
     return Cgroups(env, Hierarchies(True, dict.fromkeys(('cpu', 'memory', 'pids'), tmp_path / 'k')))
 
 
+@pytest.mark.parametrize(
+    ('is_unified', 'file', 'nice', 'weight'),
+    [
+        (False, 'cpu.shares', 0, '1024'),
+        (False, 'cpu.shares', 19, '15'),
+        (True, 'cpu.weight', 0, '100'),
+        (True, 'cpu.weight', 10, '11'),
+        (True, 'cpu.weight', 19, '1'),
+        (True, 'cpu.weight', -20, '8674'),
+    ],
+)
+def test_the_group_above_the_pods_has_the_weight_of_the_agents_nice_value(
+    env, tmp_path, monkeypatch, *, is_unified, file, nice, weight
+):
+    monkeypatch.setattr(cgroups, '_write', lambda path, text: path.write_text(text))
+    monkeypatch.setattr(cgroups, 'automatic', lambda env, data: Hierarchies(is_unified, {'cpu': tmp_path / 'k'}))
+    monkeypatch.setattr(cgroups.delegation, 'applies', lambda: False)
+    monkeypatch.setattr(cgroups.os, 'nice', lambda step: nice)
+    Cgroups.of_agent(env, tmp_path)
+    assert (tmp_path / 'k' / file).read_text() == weight
+
+
 def test_a_container_gets_a_cgroup_below_that_of_its_pod(unified, tmp_path):
     assert unified.controllers == ('cpu', 'memory', 'pids')
     assert unified.make('u1', 'c1', HALF) == [f'{tmp_path}/k/podu1/c1/cgroup.procs']
