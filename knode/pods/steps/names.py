@@ -16,6 +16,8 @@ from knode.pods.volumes import etc, held
 from knode.runtime.driver import ContainerSpec, Mount
 
 NAME_SERVER = 'KUBELING_NAMESERVER'
+NSCD = Path('/var/run/nscd')
+"""Has the socket of a daemon that glibc asks before it reads any of these files."""
 NO_CLUSTER_DNS = Note(
     'MissingClusterDNS', f"this node cannot write the cluster's name server into resolv.conf: see {NAME_SERVER}"
 )
@@ -40,7 +42,7 @@ class Names:
             resolver, omissions = self._resolver(state, cluster_dns, spec)
             notes += [Note('DNSConfigForming', text) for text in omissions]
             files = [m for m in self._files(state, resolver, spec) if m.target not in taken]
-            spec = replace(spec, mounts=(*spec.mounts, *files))
+            spec = replace(spec, mounts=(*spec.mounts, *files, *self._without_nscd(state, spec)))
         return spec, notes
 
     def _resolver(self, state: PodState, cluster_dns: str, spec: ContainerSpec) -> tuple[str | None, list[str]]:
@@ -81,6 +83,16 @@ class Names:
             replace_file(str(home / file), content.encode(), mode=0o644, sync=False)
             # The kubelet mounts /etc/hosts, always writable. containerd mounts the others like the root.
             yield Mount(str(source / file), f'/etc/{name}', read_only=spec.read_only_root and name != 'hosts')
+
+    def _without_nscd(self, state: PodState, spec: ContainerSpec) -> Iterator[Mount]:
+        """Hide the machine's nscd, unless the pod mounts something there. Its restart would replace a covered file."""
+        if spec.root is not None or not self._host.env.disk.exists(NSCD):
+            return
+        real = NSCD.resolve()
+        if not any(place.is_relative_to(m.target) for m in spec.mounts for place in (NSCD, real)):
+            home, source = held.own_directory(self._host, state)
+            (home / '.nscd').mkdir(mode=0o755, exist_ok=True)
+            yield Mount(str(source / '.nscd'), str(real), read_only=True)
 
     def _of_machine(self, name: str) -> str:
         path = Path('/etc') / name

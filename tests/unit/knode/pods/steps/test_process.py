@@ -12,6 +12,7 @@ import pytest
 from kclient.errors import ClientError
 from kcore.contracts.programs import STAND_IN
 from knode.images.catalogue import DEFAULT_PATH, stand_in
+from knode.pods.steps import names
 from knode.runtime.driver import Limits, Mount
 from tests.support.knode.pods.starting import BARE, IMAGE, PROGRAM, RANGE, ROOT, SIMULATED, SINGLE, TRACED
 
@@ -274,6 +275,18 @@ async def test_a_program_of_the_machine_asks_no_daemon_of_the_machine_for_names(
     assert '/etc/nsswitch.conf' not in (await start(files=resolved)).mounts
     plain = {'/etc/nsswitch.conf': 'hosts:    files dns\n'}
     assert '/etc/nsswitch.conf' not in (await start(image=PROGRAM, files=plain)).mounts
+
+
+async def test_a_program_of_the_machine_does_not_find_nscd_unless_it_mounts_that(start, tmp_path, monkeypatch):
+    daemon = tmp_path / 'run/nscd'
+    monkeypatch.setattr(names, 'NSCD', daemon)
+    assert str(daemon) not in (await start(image=PROGRAM)).mounts
+    daemon.mkdir(parents=True)
+    assert not [*Path((await start(image=PROGRAM)).mounts[str(daemon)].source).iterdir()]
+    assert str(daemon) not in (await start()).mounts
+    above = {'volumeMounts': [{'name': 'v', 'mountPath': str(daemon.parent)}]}
+    started = await start(above, image=PROGRAM, pod={'volumes': [{'name': 'v', 'emptyDir': {}}]})
+    assert str(daemon) not in started.mounts
 
 
 async def test_a_read_only_root_leaves_only_the_hosts_file_of_etc_writable(start):
