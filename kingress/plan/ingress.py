@@ -6,8 +6,8 @@ from collections import defaultdict
 from dataclasses import replace
 from typing import Any
 
+from kcore.contracts import leniency
 from kcore.contracts.balancer import INGRESS_ANNOTATION, entries_of
-from kcore.contracts.gaps import Gap
 from kcore.contracts.ingress import CONTROLLER, DEFAULT_MARK, INGRESSCLASSES, INGRESSES, class_of
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_of, spec_of, uid_of
@@ -16,7 +16,7 @@ from kingress.plan.addresses import Frontend
 from kingress.plan.annotations import Annotations
 from kingress.plan.hosts import HostSettings
 from kingress.plan.model import Port, RoutingPlan, Unusable
-from kingress.plan.nginx import IGNORED_CANARY, NGINX, REFUSED_PATH, refusals
+from kingress.plan.nginx import IGNORED_CANARY, NGINX, is_for_nginx, refusals
 from kingress.plan.served import Served
 from kingress.plan.specs import SPECIAL, hosts_of, paths_of
 from kingress.plan.tls import Certificates, Contexts
@@ -124,7 +124,7 @@ class _Table:
             await plan.pause()
             with plan.alone(ingress):
                 notes = Annotations(plan, ingress, served=own, redirects_to_tls=class_of(ingress) == NGINX)
-                self._report_differences(ingress, notes)
+                self._refuse_paths(ingress)
                 if notes.canary:
                     plan.warn(ingress, 'NotServed', 'a canary Ingress gets no traffic; use the weights of an HTTPRoute')
                     self._canaries |= {(host, entry.get('path')): notes for host, entry in paths_of(ingress)}
@@ -148,13 +148,14 @@ class _Table:
                 self.hosts[host].add('prefix', b'/', _answering(check, unmatched))
         return contexts
 
-    def _report_differences(self, ingress: Obj, notes: Annotations) -> None:
-        """Report what would fail elsewhere even without a request."""
+    def _refuse_paths(self, ingress: Obj) -> None:
+        """Close an Ingress that is written for ingress-nginx, and that it would refuse for a path."""
         plan = self._plan
-        for text in refusals(ingress) if notes.limits.nginx else ():
-            plan.record_case(Gap.INGRESS, REFUSED_PATH, notes.nginx.subject)
-            if class_of(ingress) == NGINX:
+        for text in refusals(ingress) if is_for_nginx(ingress) else ():
+            if leniency.is_lenient(plan.get(SERVICES, leniency.SERVICE_KEY)):
                 plan.warn(ingress, 'RefusedByNginx', text)
+            else:
+                plan.close(ingress, 'RefusedByNginx', f'{text}. All requests get 503')
 
     def _survey(self, ingress: Obj, notes: Annotations) -> None:
         namespace = namespace_of(ingress)

@@ -16,10 +16,6 @@ from kingress.plan.specs import PREFIX, paths_of
 NGINX = 'nginx'
 """The class name of ingress-nginx. It is served unless another controller has an IngressClass of this name."""
 BUILT_IN_CLASS = 'kubeling'
-REFUSED_PATH = (
-    'ingress-nginx refuses one of its paths. '
-    'An expression needs the pathType ImplementationSpecific, and words such as /etc/passwd are forbidden.'
-)
 IGNORED_ANNOTATION = 'Requests were served without these annotations, which ingress-nginx applies. Test them there.'
 IGNORED_CANARY = (
     'This canary got none of the requests for its paths. Test it there, or use the weights of an HTTPRoute.'
@@ -43,11 +39,14 @@ _NEUTRAL_VALUES = frozenset({'', '0', 'false', 'off', '1.1', 'all'})
 """The values with which those change nothing. The last two are the defaults of proxy-http-version and satisfy."""
 
 
+def is_for_nginx(ingress: Obj) -> bool:
+    """Whether the Ingress's class or annotations name ingress-nginx."""
+    return NGINX in class_of(ingress) or any(key.startswith(PREFIX) for key in annotations_of(ingress))
+
+
 def may_be_for_nginx(ingress: Obj) -> bool:
     """Whether ingress-nginx may serve the Ingress elsewhere. A class such as `traefik` says that it will not."""
-    name = class_of(ingress)
-    has_annotations = any(key.startswith(PREFIX) for key in annotations_of(ingress))
-    return name in {'', BUILT_IN_CLASS} or NGINX in name or has_annotations
+    return class_of(ingress) in {'', BUILT_IN_CLASS} or is_for_nginx(ingress)
 
 
 def effective_names(ignored: Mapping[str, str]) -> list[str]:

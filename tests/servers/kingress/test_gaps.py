@@ -9,7 +9,7 @@ from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import Gap
 from kcore.contracts.ingress import CONTROLLER, INGRESSCLASSES
 from kcore.env import Env
-from kingress.plan.nginx import IGNORED_ANNOTATION, IGNORED_CANARY, REFUSED_PATH
+from kingress.plan.nginx import IGNORED_ANNOTATION, IGNORED_CANARY
 from kingress.routing import nginx
 from kubeling.gaps import GapPolicy, GapReport
 from tests.support.kingress.gateways import gateway, route, rule
@@ -124,12 +124,6 @@ def test_an_ignored_rate_limit_and_a_canary_are_reported_at_the_first_request_th
     assert not failures(report())
     assert fetch('x.test/').outcome == 'a'
     assert failures(report()) == {IGNORED_ANNOTATION: f'{FRONT} (limit-rps)', IGNORED_CANARY: 'Ingress default/next'}
-
-
-@pytest.mark.parametrize(('kind', 'cases'), [('Prefix', {REFUSED_PATH: FRONT}), ('ImplementationSpecific', {})])
-def test_a_path_that_nginx_refuses_is_reported_without_a_request(lab: Lab, report, kind, cases):
-    lab.ingress(f'/v2(.*) a {kind}', nginx={'use-regex': 'true'})
-    assert failures(report()) == cases
 
 
 def test_routes_and_the_classes_of_other_controllers_are_not_held_to_the_limits_of_nginx(lab: Lab, report):

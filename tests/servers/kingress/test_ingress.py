@@ -9,6 +9,7 @@ from collections import Counter
 
 import pytest
 
+from kcore.contracts import leniency
 from kcore.contracts.balancer import INGRESS_CLIENT, entries_of
 from kcore.contracts.ingress import INGRESSCLASSES, INGRESSES
 from kcore.contracts.machines import ROLE_LABEL
@@ -166,10 +167,25 @@ def test_the_source_ranges_of_the_service_are_enforced(lab: Lab):
     assert lab.get(SERVICES, OWN_SERVICE)['spec']['loadBalancerSourceRanges']
 
 
-def test_a_path_that_ingress_nginx_refuses_is_served_with_a_warning_in_its_class(lab: Lab):
-    lab.ingress('/v2(/|$)(.*) a', ingressClassName='nginx', nginx={'use-regex': 'true'})
-    assert outcomes({'/v2/x': 0}) == {'/v2/x': 'a'}
+@pytest.mark.parametrize('mark', [{'ingressClassName': 'nginx'}, {'nginx': {'enable-cors': 'true'}}])
+def test_a_path_that_ingress_nginx_refuses_closes_only_an_ingress_that_is_written_for_it(lab: Lab, mark):
+    lab.ingress('/a:b a', '/plain a', **mark)
+    assert outcomes({'/a:b': 0, '/plain': 0}) == {'/a:b': 503, '/plain': 503}
+    assert lab.warned('RefusedByNginx', '/a:b with pathType Prefix; use ImplementationSpecific. All requests get 503')
+    lab.ingress('/a:b a ImplementationSpecific', **mark)
+    assert fetch('/a:b').outcome == 'a'
+    lab.ingress('/a:b a')
+    assert fetch('/a:b').outcome == 'a'
+
+
+def test_an_older_cluster_serves_a_path_that_ingress_nginx_refuses_with_a_warning(lab: Lab):
+    lab.service(leniency.SERVICE_KEY)
+    lab.ingress('/v2(/|$)(.*) a', nginx={'use-regex': 'true'})
+    assert fetch('/v2/x').outcome == 'a'
     assert lab.warned('RefusedByNginx', '/v2(/|$)(.*) with pathType Prefix')
+    lab.put(SERVICES, leniency.SERVICE_KEY, {'ports': [{'port': 53}]}, annotations=leniency.NOT_LENIENT)
+    lab.settle()
+    assert fetch('/v2/x').outcome == 503
 
 
 def test_invalid_rules_become_events_and_spare_the_other_rules(lab: Lab):
