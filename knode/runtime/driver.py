@@ -143,6 +143,9 @@ class Mount:
     """Whether `read_only` also holds for the mounts below the source."""
     no_exec: bool = False
     """Whether the mount's files cannot be executed."""
+    no_suid: bool = False
+    no_dev: bool = False
+    """Whether the mount's set-id bits, and its device files, have no effect. A tracer applies neither."""
     within: str = ''
     """The directory that stands for `/` while `source` is resolved; empty for the machine's root."""
     propagation: str = ''

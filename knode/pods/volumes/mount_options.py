@@ -18,8 +18,10 @@ from knode.runtime.driver import Mount
 
 DIRECTORY = 'mount-options'
 """The subdirectory of a pod that has an empty file `VOLUME.OPTION` for each option in effect."""
-APPLIED = ('ro', 'noexec')
-OF_BIND_MOUNTS = frozenset((*APPLIED, 'noatime', 'nodev', 'nodiratime', 'nosuid', 'nosymfollow', 'strictatime'))
+OF_TRACER = ('ro', 'noexec')
+APPLIED = (*OF_TRACER, 'nosuid', 'nodev')
+"""The options that hold with namespaces. Those for access times are locked in a user namespace."""
+OF_BIND_MOUNTS = frozenset((*APPLIED, 'noatime', 'nodiratime', 'nosymfollow', 'strictatime'))
 """The options that change a bind mount. The kernel ignores those of file systems, also in Kubernetes."""
 
 
@@ -38,7 +40,8 @@ def keep(host: NodeServices, state: PodState, volume: str, options: Collection[s
             disk.replace(marker, b'', sync=False)  # a power cut ends the sandbox, and the next one writes it again
         elif disk.exists(marker):
             disk.remove(marker)
-    honoured = APPLIED if state.driver.capabilities.has_mounts else ()
+    can = state.driver.capabilities
+    honoured = OF_TRACER if can.is_traced else APPLIED if can.has_mounts else ()
     ignored = OF_BIND_MOUNTS.intersection(options).difference(honoured)
     if ignored:
         text = f'This node does not apply these mountOptions of volume "{volume}": {", ".join(sorted(ignored))}'
@@ -47,8 +50,9 @@ def keep(host: NodeServices, state: PodState, volume: str, options: Collection[s
 
 def applied_to(mount: Mount, disk: Disk, state: PodState, volume: str) -> Mount:
     """A container's mount of a volume, with the options that are stored for it. Raises OSError."""
-    read_only = mount.read_only or disk.exists(_marker(state, volume, 'ro'))
-    return replace(mount, read_only=read_only, no_exec=disk.exists(_marker(state, volume, 'noexec')))
+    on = {option for option in APPLIED if disk.exists(_marker(state, volume, option))}
+    read_only = mount.read_only or 'ro' in on
+    return replace(mount, read_only=read_only, no_exec='noexec' in on, no_suid='nosuid' in on, no_dev='nodev' in on)
 
 
 def _marker(state: PodState, volume: str, option: str) -> Path:

@@ -97,8 +97,10 @@ def copy_source(mount: Mapping[str, Any]) -> int:
         kernel.set_propagation(tree, MS_SLAVE)
     if mount['read_only']:
         kernel.restrict(tree, MS_RDONLY, recursive=mount['recursive'])
-    if mount.get('no_exec'):
-        kernel.restrict(tree, MS_NOEXEC, recursive=False)
+    options = {'no_exec': MS_NOEXEC, 'no_suid': MS_NOSUID, 'no_dev': MS_NODEV}
+    flags = sum(flag for name, flag in options.items() if mount.get(name))
+    if flags:
+        kernel.restrict(tree, flags, recursive=False)
     return tree
 
 

@@ -33,7 +33,12 @@ async def test_the_mount_options_of_a_local_directory_apply_or_get_a_warning(pod
     program.write_text('#!/bin/sh\n')
     for path in (program, program.parent):
         path.chmod(0o777)
-    await claim(pods, 'Filesystem', local={'path': str(program.parent)}, mountOptions=['ro,noexec', 'nosuid'])
-    script = '/v/program 2>&- || echo refused; rm /v/program 2>&-; ls /v'
-    assert await pods.script(script, container=mounted(('v', '/v')), **CLAIMED) == ['refused', 'program']
-    await pods.event('MountOptionsIgnored', 'mountOptions of volume "v": nosuid')
+    await claim(
+        pods, 'Filesystem', local={'path': str(program.parent)}, mountOptions=['ro,noexec', 'nosuid', 'noatime']
+    )
+    script = '/v/program 2>&- || echo refused; rm /v/program 2>&-; ls /v; grep " /v " /proc/mounts'
+    *lines, mount = await pods.script(script, container=mounted(('v', '/v')), **CLAIMED)
+    assert lines == ['refused', 'program']
+    assert pods.is_traced or 'nosuid' in mount
+    ignored = await pods.event('MountOptionsIgnored')
+    assert ignored.endswith('volume "v": noatime, nosuid' if pods.is_traced else 'volume "v": noatime')

@@ -126,7 +126,15 @@ async def test_an_image_volume_is_the_read_only_layers_of_its_image(mounting, vo
     assert (volume_path / 'a').exists() == can.simulated  # a simulated container works in the directory itself
 
 
-@pytest.mark.parametrize(('option', 'expected'), [('ro', {'read_only': True}), ('noexec', {'no_exec': True})])
+@pytest.mark.parametrize(
+    ('option', 'expected'),
+    [
+        ('ro', {'read_only': True}),
+        ('noexec', {'no_exec': True}),
+        ('nosuid', {'no_suid': True}),
+        ('nodev', {'no_dev': True}),
+    ],
+)
 async def test_the_stored_options_of_a_claims_volume_apply_to_its_mount(mounting, volume_path, option, expected):
     options = volume_path.parent.with_name('mount-options')
     options.mkdir()
