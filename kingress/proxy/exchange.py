@@ -27,7 +27,7 @@ from kingress.routing.messages import (
     Response,
     answer,
 )
-from kingress.routing.nginx import IDLE_WEBSOCKET, LARGE_RESPONSE_HEAD
+from kingress.routing.nginx import IDLE_WEBSOCKET, LARGE_RESPONSE_HEAD, PLAIN_HTTP2
 from kingress.routing.paths import normalise_path
 from kingress.routing.table import Address, Backend, PortSite, RoutingRule, RuleLimits
 
@@ -83,6 +83,7 @@ class Session:
     forwarded: bytes
     """The header lines that tell a backend about the client."""
     certificate: ClientCertificate | None = None
+    is_plain_http2: bool = False
 
 
 class Exchange:
@@ -131,6 +132,8 @@ class Exchange:
         nginx = rule.limits.nginx
         if nginx is not None:
             nginx.on_request(request, own_headers)
+            if session.is_plain_http2:
+                nginx.report(PLAIN_HTTP2)
         self.follow(rule)
 
     def follow(self, rule: RoutingRule) -> None:

@@ -119,8 +119,9 @@ class _Greeter(asyncio.Protocol):
         )
         name = _server_names.pop(tls, self._server_name) if tls else b''
         certificate = tls.certificate if self._verifier else None
-        session = Session(self._listener, self._client, bool(tls), name, forwarded, certificate)
-        connection = (Http2Client if self._first.startswith(PREFACE) else Http1Client)(session, transport)
+        is_http2 = self._first.startswith(PREFACE)
+        session = Session(self._listener, self._client, bool(tls), name, forwarded, certificate, is_http2 and not tls)
+        connection = (Http2Client if is_http2 else Http1Client)(session, transport)
         self._listener.connections.discard(self)
         self._listener.connections.add(connection)
         if tls:

@@ -40,6 +40,7 @@ UNDERSCORE_IN_NAME = (
     'A request had a header with "_" in its name, which ingress-nginx drops. '
     'Rename it, or set enable-underscores-in-headers there.'
 )
+PLAIN_HTTP2 = 'A request used HTTP/2 without TLS, which ingress-nginx refuses before 1.10. Use TLS.'
 IDLE_WEBSOCKET = (
     'A WebSocket was used after a silence for which ingress-nginx closes it. Send pings, or raise proxy-read-timeout.'
 )

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import ssl
+
+import httpx
 import pytest
 import websocket
 
@@ -13,7 +16,7 @@ from kingress.plan.nginx import IGNORED_ANNOTATION, IGNORED_CANARY
 from kingress.routing import nginx
 from kubeling.gaps import GapPolicy, GapReport
 from tests.support.kingress.gateways import gateway, route, rule
-from tests.support.kingress.lab import Lab, connect, fetch, reply
+from tests.support.kingress.lab import HTTP, HTTPS, INGRESS, PATIENCE_S, Lab, connect, fetch, reply
 
 FRONT = 'Ingress default/front'
 MIB = 1 << 20
@@ -124,6 +127,16 @@ def test_an_ignored_rate_limit_and_a_canary_are_reported_at_the_first_request_th
     assert not failures(report())
     assert fetch('x.test/').outcome == 'a'
     assert failures(report()) == {IGNORED_ANNOTATION: f'{FRONT} (limit-rps)', IGNORED_CANARY: 'Ingress default/next'}
+
+
+def test_http2_is_reported_only_without_tls(lab: Lab, report):
+    trust = ssl.create_default_context(cadata=lab.certificate('any', INGRESS).decode())
+    lab.ingress('/ a', tls=[{'secretName': 'any'}])
+    with httpx.Client(http1=False, http2=True, verify=trust, trust_env=False, timeout=PATIENCE_S) as client:
+        assert client.get(f'https://{INGRESS}:{HTTPS}/').status_code == 200
+        assert not failures(report())
+        assert client.get(f'http://{INGRESS}:{HTTP}/').status_code == 200
+    assert failures(report()) == {nginx.PLAIN_HTTP2: FRONT}
 
 
 def test_routes_and_the_classes_of_other_controllers_are_not_held_to_the_limits_of_nginx(lab: Lab, report):
