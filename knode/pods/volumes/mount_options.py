@@ -41,8 +41,8 @@ def keep(host: NodeServices, state: PodState, volume: str, options: Collection[s
         elif disk.exists(marker):
             disk.remove(marker)
     can = state.driver.capabilities
-    honoured = OF_TRACER if can.is_traced else APPLIED if can.has_mounts else ()
-    ignored = OF_BIND_MOUNTS.intersection(options).difference(honoured)
+    of_sandbox = OF_TRACER if can.is_traced else APPLIED
+    ignored = OF_BIND_MOUNTS.intersection(options).difference(of_sandbox if can.has_mounts else ())
     if ignored:
         text = f'This node does not apply these mountOptions of volume "{volume}": {", ".join(sorted(ignored))}'
         host.emit(state.pod, 'Warning', 'MountOptionsIgnored', text)
