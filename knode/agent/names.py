@@ -18,7 +18,7 @@ from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.leniency import SERVICE_KEY, is_lenient
 from kcore.contracts.nat64 import in_family
 from kcore.env.net import connect_or_close
-from kcore.ip import IPV4, IPV6, families_of, family_of, ip_ranges, split_address
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, families_of, family_of, ip_ranges, split_address
 from kcore.meta.addresses import cluster_ips
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, key_of, spec_of
@@ -147,8 +147,10 @@ class NameService:
         await self._server.run(*self._listen, self._listeners)
 
     async def _serve_relay(self) -> NoReturn:
-        with socket.socket(type=socket.SOCK_DGRAM) as udp, socket.create_server((LOCALHOST, 0)) as tcp:
-            udp.bind((LOCALHOST, 0))
+        """Pass queries on to the machine's name servers. Only this agent's proxy needs to reach the sockets."""
+        host = self._listen[0] if self._listen[0].startswith(IPV4_LOOPBACK_PREFIX) else LOCALHOST
+        with socket.socket(type=socket.SOCK_DGRAM) as udp, socket.create_server((host, 0)) as tcp:
+            udp.bind((host, 0))
             bound = {'UDP': udp.getsockname(), 'TCP': tcp.getsockname()}
             self.relays = tuple((kind, Backend(self._relay_address, PORT, via=at)) for kind, at in bound.items())
             self.on_relays()

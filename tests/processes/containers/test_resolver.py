@@ -13,6 +13,7 @@ import yaml
 
 from kcore.contracts.capabilities import TRACED_ROW_START
 from tests.support.clusters import LocalCluster
+from tests.support.containers.fixtures import ORDINARY
 from tests.support.containers.refusals import AS_UBUNTU
 from tests.support.knode.network.two_hosts import two_hosts
 
@@ -73,7 +74,7 @@ def test_only_the_policies_of_cluster_dns_resolve_a_service(tmp_path, port_bases
     with_settings = 'unshare', '--mount', 'sh', '-c', 'mount --bind "$0" /etc/resolv.conf && exec "$@"', str(settings)
     cluster = LocalCluster(tmp_path / 'cluster', next(port_bases))
     with two_hosts() as (machine, _):
-        cluster.prefix = (*machine, *with_settings, *sandbox)
+        cluster.prefix = (*machine, *with_settings, *ORDINARY, *sandbox)
         with subprocess.Popen([*machine, sys.executable, '-c', RESOLVER], stdout=subprocess.PIPE) as resolver:
             try:
                 resolver.stdout.readline()
@@ -86,5 +87,6 @@ def test_only_the_policies_of_cluster_dns_resolve_a_service(tmp_path, port_bases
             finally:
                 resolver.kill()
                 cluster.down()
-    assert found == {'default': ONLY_MACHINE, 'host': ONLY_MACHINE, 'host-first': BOTH, 'first': BOTH}
+    on_node = BOTH if network == 'private' else ONLY_MACHINE  # on the machine, an ordinary user lacks port 53
+    assert found == {'default': ONLY_MACHINE, 'host': ONLY_MACHINE, 'host-first': on_node, 'first': BOTH}
     assert in_older_cluster == BOTH
