@@ -87,7 +87,7 @@ class ApiRelay:
         if self._refused is not None and self._refused.config is self._client.config:
             self._refused = None
             self._client.renew(was_refused=True)
-        headers = [(name, value) for name, value in self._client.headers if name != CAUSE_HEADER]  # a pod would get it
+        headers = tuple(one for one in self._client.headers if one[0] != CAUSE_HEADER)  # a pod would get it
         config = self._client.config
         return _Access(config, self._access.tls if config is self._access.config else config.ssl_context(), headers)
 
