@@ -214,7 +214,7 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
     with imports.quickly():
         from kubeling.cluster.compat.kind import config, plan  # noqa: PLC0415 — the other commands start sooner without these
         from kubeling.cluster.compat.kind import create as creation  # noqa: PLC0415
-        from kubeling.cluster.directory.processes import in_a_fork  # noqa: PLC0415
+        from kubeling.cluster.forks import in_a_fork  # noqa: PLC0415
         from kubeling.cluster.reports.progress import Progress  # noqa: PLC0415
 
     env = Env.real()

@@ -51,7 +51,7 @@ def checked(layout: Layout, requested: RequestedChoice, env: Env, *, new: bool) 
     except BadSetting as e:
         raise ClusterError(f'{e}.') from None
     if requested and choice.runtime_config:
-        from kubeling.cluster.directory.processes import in_a_fork  # noqa: PLC0415
+        from kubeling.cluster.forks import in_a_fork  # noqa: PLC0415
 
         in_a_fork(partial(_check_apis, choice))  # a supervisor's forks would inherit all kinds
     return choice

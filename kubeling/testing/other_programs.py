@@ -20,7 +20,6 @@ import psutil
 
 from kcore.ip import IPV4, join_address
 from kcore.ports import bind_error, spare_address
-from knode.runtime.shim.contract import CONTAINER_VARIABLE
 from kubeling.guard.connections import wrap
 from kubeling.testing.errors import UsageError, users_line
 
@@ -100,9 +99,13 @@ def _leads_to_other(kind: int, address: str, port: int) -> bool:
 
 def _belongs_to_test(pid: int | None) -> bool:
     """Whether a process is this one, a descendant or a pod's. Another user's has no known id."""
+    from knode.runtime.door.shims import CONTAINER_VARIABLE  # noqa: PLC0415 — Linux only, and slow to import
+
+    if pid is None:
+        return False
     try:
-        process = psutil.Process(pid) if pid else None
-        family = [process, *process.parents()] if process else []
-        return any(one.pid == os.getpid() for one in family) or bool(process and CONTAINER_VARIABLE in process.environ())
+        process = psutil.Process(pid)
+        is_ours = os.getpid() in (one.pid for one in (process, *process.parents()))
+        return is_ours or CONTAINER_VARIABLE in process.environ()
     except psutil.Error:
         return False

@@ -11,6 +11,7 @@ from tests.support.paths import ROOT, TESTS
 FOLDERS = ('house', 'unit', 'servers', 'processes')
 OTHER_LOOPS = ('asyncio.run', 'asyncio.new_event_loop', 'uvloop.run', 'uvloop.new_event_loop')
 USERS_PROGRAMS = {
+    'tests/processes/testing/test_other_programs.py',
     'tests/servers/testing/test_guard.py',
     'tests/servers/testing/test_lifetime.py',
     'tests/support/containers/prober.py',

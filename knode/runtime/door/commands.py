@@ -113,7 +113,10 @@ def run_with_network(
 
     shown = [Mount(source, target, read_only=True) for target, source in covers.items()]
     settings = Settings((), f'{directory}/upper', shown, host_pids=True, host_ipc=True, host_network=True, owners=False)
-    user, group, groups, cwd = os.geteuid(), os.getegid(), os.getgroups(), os.getcwd()
+    user = os.geteuid()
+    group = os.getegid()
+    groups = os.getgroups()
+    cwd = os.getcwd()
     tracer = Tracer(directory, network)
     try:
         command = os.fork()

@@ -13,12 +13,12 @@ import psutil
 from kcore.env import Disk
 from knode.runtime.cgroups import discard as discard_control_groups
 from knode.runtime.remains import end_all
-from knode.runtime.shim.contract import SOCKET_FILE, TERM_GRACE_S
+from knode.runtime.shim.contract import CONTAINER_VARIABLE, SOCKET_FILE, TERM_GRACE_S
 from knode.runtime.shim.liveness import is_running
 from knode.runtime.shim.state import STATE_FILE, latest
 from knode.runtime.shim_client import connect_socket
 
-__all__ = ['ask_to_close', 'discard_control_groups', 'end_all', 'is_running', 'read_state']
+__all__ = ['CONTAINER_VARIABLE', 'ask_to_close', 'discard_control_groups', 'end_all', 'is_running', 'read_state']
 
 
 def read_state(disk: Disk, pod: Path) -> Mapping[str, Any]:

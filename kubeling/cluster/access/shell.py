@@ -52,12 +52,12 @@ def run(layout: Layout, node: str | None, execute: Callable[[Mapping[str, str]],
         raise ClusterError(f'{layout.data} belongs to user {owner}; run this command as that user.')
     node = node or names[0]
     files = _resolver_files(layout, env)
-    start = partial(execute, _environment(layout, os.environ, env))
+    begin = partial(execute, _environment(layout, os.environ, env))
     try:
         if is_traced(layout):
             from kubeling.cluster.access import traced_shell  # noqa: PLC0415 — slow to import
 
-            return traced_shell.run(layout, names.index(node) + 1, files, start, env)
+            return traced_shell.run(layout, names.index(node) + 1, files, begin, env)
         user, network = asyncio.run(_namespaces(layout, node, env))
         if user is not None:
             kernel.join(user, kernel.CLONE_NEWUSER)
@@ -67,7 +67,7 @@ def run(layout: Layout, node: str | None, execute: Callable[[Mapping[str, str]],
             _show_own_ids(uid, gid)
     except (NetworkError, OSError) as e:
         raise ClusterError(f'cannot enter the network of {node}: {e}.') from e
-    start()
+    return begin()
 
 
 async def _namespaces(layout: Layout, node: str, env: Env) -> tuple[int | None, int]:

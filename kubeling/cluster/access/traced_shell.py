@@ -39,7 +39,7 @@ def run(layout: Layout, node: int, files: Mapping[Path, bytes], execute: Callabl
 
     with tempfile.TemporaryDirectory(dir=layout.data / 'run', prefix='shell-') as folder:
         for path, content in files.items():
-            Path(folder, path.name).write_bytes(content)
+            env.disk.replace(Path(folder, path.name), content)
         covers = {os.fspath(path): os.path.join(folder, path.name) for path in files}
         return run_with_network(folder, network, covers, start, foreground.wait)
 

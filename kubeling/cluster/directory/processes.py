@@ -5,26 +5,21 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import os
-import pickle
 import re
 import select
-import signal
 import sys
-import traceback
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any
 
 import orjson
 import psutil
 
 from kcore.env import Env
 from knode.node.linux.host import read_file, start_ticks
-from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.forks import prctl
 from kubeling.cluster.settings.layout import Layout
 
-T = TypeVar('T')
-PR_SET_PDEATHSIG = 1
 PR_SET_NAME = 15
 POLL_S = 0.01
 """The interval at which processes are polled. Old kernels and some sandboxes have no pidfd."""
@@ -109,44 +104,6 @@ def wait_for_exit(processes: Iterable[psutil.Process], timeout_s: float) -> list
     return left
 
 
-def in_a_fork(work: Callable[[], T]) -> T:
-    """Run `work` in a forked child, and return or raise its outcome.
-
-    This process then keeps nothing that `work` imports or reads.
-    """
-    reading, writing = os.pipe()
-    parent = os.getpid()
-    child = os.fork()
-    if not child:
-        try:
-            die_with_parent(parent)
-            outcome: tuple[T | None, Exception | None]
-            try:
-                outcome = work(), None
-            except Exception as e:
-                e.add_note(traceback.format_exc())  # a pickle has no traceback
-                outcome = None, e
-            with os.fdopen(writing, 'wb') as pipe:
-                pickle.dump(outcome, pipe)
-        finally:
-            os._exit(0)
-    os.close(writing)
-    try:
-        with os.fdopen(reading, 'rb') as pipe:
-            answer = pipe.read()
-    except BaseException:  # the caller may remove what the child still writes
-        os.kill(child, signal.SIGTERM)
-        raise
-    finally:
-        os.waitpid(child, 0)
-    if not answer:
-        raise ClusterError('a process of this command was killed; run the command again.')
-    result, error = pickle.loads(answer)  # noqa: S301 — from our own fork
-    if error is not None:
-        raise error
-    return cast('T', result)
-
-
 def redirect(log: Path) -> None:
     """Redirect standard input to /dev/null, and append output and errors to a file."""
     while (null := os.open(os.devnull, os.O_RDWR)) <= 2:  # the person's shell may have closed some of the three
@@ -159,16 +116,9 @@ def redirect(log: Path) -> None:
     os.close(fd)
 
 
-def die_with_parent(parent: int, number: signal.Signals = signal.SIGTERM) -> None:
-    """Ask the kernel for a signal when the parent dies (Linux; elsewhere see `supervisor/fresh.py`)."""
-    _prctl(PR_SET_PDEATHSIG, ctypes.c_int(number))
-    if os.getppid() != parent:  # it died before the kernel was asked
-        os._exit(1)
-
-
 def name_oneself(name: str) -> None:
     """Set the name that `top` shows of this process."""
-    _prctl(PR_SET_NAME, ctypes.c_char_p(name.encode()))
+    prctl(PR_SET_NAME, ctypes.c_char_p(name.encode()))
 
 
 def call_oneself(name: str, data: Path) -> None:
@@ -178,9 +128,3 @@ def call_oneself(name: str, data: Path) -> None:
         first, end = map(int, read_file('/proc/self/stat').rpartition(b')')[2].split()[45:47])
         title = os.fsencode(f'{name} --data-dir {data}')[: end - first - 1]
         ctypes.memmove(first, title.ljust(end - first, b'\0'), end - first)
-
-
-def _prctl(option: int, argument: ctypes.c_char_p | ctypes.c_int) -> None:
-    """Call prctl(2). On systems without it, nothing that matters is lost."""
-    with contextlib.suppress(OSError, AttributeError):
-        ctypes.CDLL(None, use_errno=True).prctl(option, argument)

@@ -15,10 +15,10 @@ from kcore.contracts.gaps import Gap, refused_outside
 from kcore.env import Env
 from knode.node.linux import userns
 from kubeling.cluster.directory import claims, hints, intact, supervisors
-from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.directory.stopping import stop_leftovers
 from kubeling.cluster.directory.supervisors import SUPERVISOR
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.forks import in_a_fork
 from kubeling.cluster.settings import configfile, network, systems
 from kubeling.cluster.settings.components import Component, all_components
 from kubeling.cluster.settings.layout import CONTAINER_FILE, DNS_PORT, HEALTHZ_PORT, Layout, host_and_port

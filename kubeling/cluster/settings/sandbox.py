@@ -11,8 +11,8 @@ from kcore.ip import IPV6
 from kcore.tasks import BadSetting
 from knode.node.linux import userns
 from knode.runtime.choice import SandboxKind, SandboxSetting, choose_for_node, choose_sandbox
-from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.forks import in_a_fork
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings, family_option
 from kubeling.cluster.settings.overrides import Overrides, override

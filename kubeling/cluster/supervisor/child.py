@@ -12,7 +12,8 @@ from pathlib import Path
 from kcore import own_code, process
 from knode.node.linux.host import close_all_but
 from kubeling.cluster.directory.logs import STDERR, LogFile
-from kubeling.cluster.directory.processes import call_oneself, die_with_parent
+from kubeling.cluster.directory.processes import call_oneself
+from kubeling.cluster.forks import die_with_parent
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.supervisor.warm import PreloadedComponents

@@ -12,7 +12,8 @@ from functools import partial
 from pathlib import Path
 
 from kubeling.cluster.directory.logs import STDERR
-from kubeling.cluster.directory.processes import die_with_parent, redirect
+from kubeling.cluster.directory.processes import redirect
+from kubeling.cluster.forks import die_with_parent
 from kubeling.cluster.supervisor.child import detach, fork
 
 CANNOT_RUN = 126

@@ -12,8 +12,8 @@ from pathlib import Path
 
 from kcore.env import Env
 from kubeling.cluster.directory.lock import exclusive_lock
-from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.forks import in_a_fork
 from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import Layout

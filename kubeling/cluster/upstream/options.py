@@ -11,8 +11,8 @@ from kcore.features.gates import DEFAULT, minor_of
 from kcore.features.table import NEWEST, OLDEST_RELEASE, RELEASES
 from kcore.folders import user_folder
 from kcore.tasks import BadSetting
-from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.forks import in_a_fork
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides, override

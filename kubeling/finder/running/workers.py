@@ -19,7 +19,8 @@ import psutil
 
 from kcore.env import Env
 from knode.images.door.directories import temporary_directory
-from kubeling.cluster.directory.processes import die_with_parent, wait_for_exit
+from kubeling.cluster.directory.processes import wait_for_exit
+from kubeling.cluster.forks import die_with_parent
 from kubeling.finder.running.limits import RUN_S
 
 J = TypeVar('J')

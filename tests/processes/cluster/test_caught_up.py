@@ -14,6 +14,7 @@ from kcore.contracts.clusterdns import ADDRESS_ANNOTATION
 from kcore.ip import split_address
 from kubeling.testing import Cluster, CommandFailed, LocalCluster
 from scripts.lab.localcluster import OFFLINE_NODE
+from tests.support.clusters import LOOPBACK
 
 POD = """
 apiVersion: v1
@@ -60,7 +61,7 @@ def addresses(name_server: str) -> list[str]:
 
 def test_the_first_request_after_the_wait_passes_dns_proxy_and_ingress(new_cluster):
     cluster = new_cluster()
-    cluster.up('--nodes', '1', '--stores', '1', '--api-processes', '2')
+    cluster.up('--nodes', '1', '--stores', '1', '--api-processes', '2', *LOOPBACK)
     public = LocalCluster(cluster.data)
     cluster.kctl('apply', '-f', '-', stdin=f'{POD}---{DELAY}')
     cluster.kctl('wait', '--for=condition=Ready', 'pod/web', 'faultrule/late', '--timeout=60s')

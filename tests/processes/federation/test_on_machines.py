@@ -13,8 +13,10 @@ import dns.query
 import pytest
 
 from kcore.contracts.clusterset import prefix_of, with_prefix
+from kubeling.cluster.settings.layout import DNS_PORT
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import Lab
+from tests.support.clusters import IS_PRIVATE, MODE
 from tests.support.containers import prober
 from tests.support.containers.policies import settled
 from tests.support.federation.objects import export, policy, service, weighted
@@ -33,7 +35,7 @@ class Site:
         self.start()
 
     def start(self):
-        self.cluster.start(self.machine, 'kctl', 'server', '--machine-programs=allow')
+        self.cluster.start(self.machine, 'kctl', 'server', '--machine-programs=allow', *MODE)
 
     def kctl(self, *words, **options):
         return self.cluster.kctl(self.machine, *words, **options)
@@ -46,15 +48,15 @@ class Site:
             return api.get(path)
 
     def resolve(self, name):
-        server = self.get('/api/v1/namespaces/kube-system/services/kube-dns')['spec']['clusterIP']
+        question = dns.message.make_query(f'{name}.default.svc.clusterset.local', 'A')
         with self.machine.network():
-            answer = dns.query.tcp(dns.message.make_query(f'{name}.default.svc.clusterset.local', 'A'), server, 30)
+            answer = dns.query.tcp(question, self.machine.address, 30, DNS_PORT)
         return next((record.address for records in answer.answer for record in records), None)
 
-
-def is_refused(address):
-    with socket.socket() as sock:
-        return sock.connect_ex(address) != 0
+    def refuses(self, address):
+        inside = ('kctl', 'shell', '--') if IS_PRIVATE else ()
+        code = f'import socket; print(socket.socket().connect_ex({address}) != 0)'
+        return self.machine.run(*inside, sys.executable, '-c', code).stdout == 'True\n'
 
 
 def shares(hub):
@@ -103,7 +105,7 @@ async def check_services(hub, sites, sockets):
         return wrong
 
     await settled(mismatches)
-    for address in targets['b']:
+    for address in () if IS_PRIVATE else targets['b']:
         with sites['b'].machine.network(), socket.create_connection((address, 80), 30) as sock:
             assert sock.recv(100).decode() == '169.254.1.1', 'a program of another machine is not localhost'
     peers = [{'namespaceSelector': {}}, {'ipBlock': {'cidr': f'{mapped["c"]}0.0/16'}}]
@@ -139,10 +141,8 @@ async def test_services_answer_across_clusters_and_a_killed_member_is_replaced(t
         until('the Service', lambda: all(ask(f'{sockets}/c', probe, 5)))
 
         own = a.resolve('any'), 80
-        with a.machine.network():
-            assert not is_refused(own)
+        assert not a.refuses(own)
         hub.machine.kill()
         a.kctl('label', 'pod/p', 'app=private', '--overwrite')
         until('the refusal', lambda: not any(ask(f'{sockets}/c', probe, 5)))
-        with a.machine.network():
-            until('the refusal in its own cluster', lambda: is_refused(own))
+        until('the refusal in its own cluster', lambda: a.refuses(own))

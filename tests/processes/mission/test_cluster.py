@@ -31,13 +31,13 @@ def cluster(tmp_path_factory):
 @pytest.mark.needs('linux')
 async def test_the_processes_of_a_deployment_answer_through_a_service(cluster):
     cluster.kctl('expose', 'deployment', 'hello', '--name=front', '--port=8000', '--target-port=8080')
-    address = cluster.get('service', 'front')['spec']['clusterIP']
+    url = cluster.kctl('url', 'front').stdout.strip()
     pods = [pod['metadata']['name'] for pod in cluster.get('pods')['items']]
     assert len(pods) == 2
 
     async def answer():
         try:
-            async with aiohttp.request('GET', f'http://{address}:8000') as response:
+            async with aiohttp.request('GET', url) as response:
                 return await response.text()
         except aiohttp.ClientConnectionError as error:
             return str(error)

@@ -13,7 +13,7 @@ import orjson
 import pytest
 
 from kcore.children import communicate
-from tests.support.clusters import LocalCluster
+from tests.support.clusters import LOOPBACK, LocalCluster
 from tests.support.conformance.pods import WITH_IMAGES
 from tests.support.kubectl import KUBECTL
 from tests.support.ports import port_base
@@ -72,6 +72,6 @@ def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
         made.settings['KNODE_SYNC_FREQUENCY_S'] = '1'
         if WITH_IMAGES:
             made.settings |= request.getfixturevalue('registry').as_mirror(IMAGES)
-        made.up('--stores', '1', '--nodes', '1')
+        made.up('--stores', '1', '--nodes', '1', *LOOPBACK)  # these tests dial pods and Services
         yield made
         made.down()

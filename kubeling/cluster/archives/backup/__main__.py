@@ -10,7 +10,7 @@ with imports.quickly():
     from kcore import log
     from kcore.env import Env
     from kubeling.cluster.archives.backup import rounds
-    from kubeling.cluster.directory.processes import die_with_parent
+    from kubeling.cluster.forks import die_with_parent
     from kubeling.cluster.settings.layout import Layout
 
 if __name__ == '__main__':

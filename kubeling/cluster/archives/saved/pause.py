@@ -11,8 +11,8 @@ from typing import NoReturn, TypeVar
 
 from kcore.env import Env
 from knode.localvolumes.pause import POLL_S, PauseFailed, PodPause, resume_abandoned, users_of
-from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.forks import in_a_fork
 
 T = TypeVar('T')
 WAKE_S = 0.2

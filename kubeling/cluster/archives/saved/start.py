@@ -34,8 +34,8 @@ from kubeling.cluster.archives.saved import consent
 from kubeling.cluster.archives.saved.file import SavedFile, shown
 from kubeling.cluster.archives.saved.files import SavedFiles, ids_of_new_nodes, names_of_nodes
 from kubeling.cluster.directory import claims
-from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.forks import in_a_fork
 from kubeling.cluster.lifecycle import launch, ports
 from kubeling.cluster.lifecycle.preparation import check_ports
 from kubeling.cluster.reports.progress import Progress

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import re
 import subprocess
-import urllib.request
 from collections.abc import Callable
 
 import pytest
@@ -90,9 +89,9 @@ def test_scale_logs_and_delete_work(cluster: LocalCluster, each_kubectl: Run, he
     pods = json.loads(each_kubectl('get', 'pods', '-n', hello, '-o', 'json').stdout)['items']
     addresses = {p['status']['podIP'] for p in pods}
     assert len(addresses) == 5
-    for address in addresses:
-        with urllib.request.urlopen(f'http://{address}:8080/from-the-test', timeout=10) as answer:
-            assert answer.status == 200
+    urls = (f'http://{address}:8080/from-the-test' for address in addresses)
+    answers = cluster.kctl('shell', f'--data-dir={cluster.data}', '--', 'curl', '-sS', *urls).stdout
+    assert {line.split()[-1] for line in answers.splitlines()} == addresses
     name = pods[0]['metadata']['name']
     assert '/from-the-test' in each_kubectl('logs', '-n', hello, name).stdout
     each_kubectl('logs', '-n', hello, 'deploy/hello')

@@ -11,6 +11,8 @@ from typing import Any
 import psutil
 import pytest
 
+from kcore.contracts.balancer import entries_of
+from kcore.contracts.private import machine_address
 from tests.support.clusters import LocalCluster
 
 WITHIN_S = 60.0
@@ -43,7 +45,7 @@ def web(replicas: int = 3) -> str:
         'kind': 'Service',
         'metadata': {'name': 'web'},
         'spec': {
-            'type': 'NodePort',
+            'type': 'LoadBalancer',
             'selector': {'app': 'web'},
             'ports': [
                 {'name': 'http', 'port': 8000, 'targetPort': 8080},
@@ -110,12 +112,12 @@ def served(cluster: LocalCluster, namespace: str) -> dict[str, Any]:
     cluster.kubectl('-n', namespace, 'apply', '-f', '-', stdin=web())
     cluster.kubectl('-n', namespace, 'rollout', 'status', 'deployment/web', '--timeout=60s')
     cluster.kctl('caught-up')
-    return cluster.get('service', 'web', '-n', namespace)['spec']
+    service = cluster.get('service', 'web', '-n', namespace)
+    return service['spec'] | entries_of(service)[0]
 
 
 def node_addresses(cluster: LocalCluster) -> list[str]:
-    nodes = cluster.get('nodes')['items']
-    return [a['address'] for n in nodes for a in n['status']['addresses'] if a['type'] == 'InternalIP']
+    return [*map(machine_address, cluster.get('nodes')['items'])]
 
 
 async def three_pods_at(ip: str, port: int) -> set[str]:
@@ -127,14 +129,14 @@ async def three_pods_at(ip: str, port: int) -> set[str]:
     return pods
 
 
-async def test_all_pods_answer_at_the_cluster_ip_and_at_the_node_port_of_each_node(cluster, served):
-    pods = await three_pods_at(served['clusterIP'], 8000)
+async def test_all_pods_answer_at_the_load_balancer_and_at_the_node_port_of_each_node(cluster, served):
+    pods = await three_pods_at(served['ip'], 8000)
     for address in node_addresses(cluster):
         assert await three_pods_at(address, served['ports'][0]['nodePort']) == pods
 
 
 async def test_a_rolling_restart_under_load_fails_no_request(cluster, namespace, served):
-    load = Load(served['clusterIP'], 8000)
+    load = Load(served['ip'], 8000)
 
     def restart() -> None:
         cluster.kubectl('-n', namespace, 'rollout', 'restart', 'deployment/web')
@@ -148,11 +150,11 @@ async def test_a_rolling_restart_under_load_fails_no_request(cluster, namespace,
 async def test_when_an_agent_is_killed_the_others_serve_new_connections_at_once(cluster, served):
     """Only requests that were in flight through the killed agent, or reached it while it died, are lost."""
     for node, address in zip(('node-1', 'node-2'), node_addresses(cluster), strict=True):
-        load = Load(served['clusterIP'], 8000)
+        load = Load(served['ip'], 8000)
         before = int(json.loads((cluster.data / 'run' / f'{node}.pid').read_text())['pid'])
         await load.during(psutil.Process(before).kill)
         assert load.late == []
         for _ in range(20):
-            await ask(served['clusterIP'], 8000)
+            await ask(served['ip'], 8000)
         cluster.kctl('caught-up')
         await ask(address, served['ports'][0]['nodePort'])  # the new agent listens there

@@ -155,12 +155,11 @@ def test_paths_in_the_configuration_file_are_relative_to_it(kctl, tmp_path, data
     assert done.variables['KAPI_TOKEN_AUTH_FILE'] == '/home/ada/tokens'
 
 
-def test_a_path_that_exists_only_in_the_working_directory_is_kept_with_a_warning(kctl, tmp_path, data):
+def test_a_relative_path_is_never_taken_from_the_working_directory(kctl, tmp_path, data):
     touch(tmp_path, 'volumes/claim', '.kubeling/kubeling.yaml')
     (data / 'kubeling.yaml').write_text('node: {volume-dir: volumes}')
     done = kctl('cluster up')
-    assert f'--volume-dir {tmp_path}/volumes' in done.flags['node-1']
-    assert 'write ../volumes' in done.err
+    assert f'--volume-dir {data}/volumes' in done.flags['node-1']
 
 
 def test_a_text_in_the_configuration_file_stays_as_it_is_written(kctl, tmp_path, data):

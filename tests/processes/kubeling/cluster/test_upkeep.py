@@ -7,8 +7,8 @@ import signal
 
 import pytest
 
-from kubeling.cluster.directory.processes import in_a_fork
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.forks import in_a_fork
 
 
 def test_work_in_a_fork_returns_its_result_or_its_error_and_leaves_nothing_behind():
