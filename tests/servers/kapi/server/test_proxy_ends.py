@@ -151,5 +151,5 @@ async def test_a_response_without_a_type_gets_the_one_that_its_first_bytes_show(
 async def test_the_headers_of_a_silent_stream_arrive_without_a_type(api, pod):
     servers = []
     async with await ask(api, pod, OK + b'\r\n', servers.append) as reply:
+        servers[0].close()
         assert 'Content-Type' not in reply.headers
-    servers[0].close()
