@@ -20,6 +20,7 @@ from kcore import __version__, code_copy, goyaml, imports
 from kcore.contracts.gaps import REFUSED_VARIABLE, Gap, outer_collection, refused_outside
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
+from kcore.tasks import BadSetting
 from kctl.verbs import image_nodes
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import DIRECTORY, one_line_errors, require_outside
@@ -235,7 +236,10 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
     if is_upstream:  # its programs judge the gates and APIs themselves
         requested = RequestedChoice(release, tuple(planned.gates), tuple(planned.apis))
     else:
-        requested = in_a_fork(partial(nearest.choice, release, planned.gates, planned.apis, _warn))
+        try:
+            requested = in_a_fork(partial(nearest.choice, release, planned.gates, planned.apis, _warn))
+        except BadSetting as e:
+            raise ClusterError(f'{e}.') from None
     given = defaults.where(lambda setting: Command.KIND in setting.commands) | given
     engine = placement.engine_for(data, given, env)
     of_file = creation.settings_of(planned, _warn_always, given.values.sandbox, in_container=engine is not None)
