@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import os
 import signal
 import socket
@@ -57,10 +56,9 @@ def test_the_connection_is_refused_and_fails_the_test_although_it_is_caught(dial
     with (
         pytest.raises(UsageError, match=f'another program.*\n  a connection to {POD}:{port}'),
         Cluster(time='real'),
-        contextlib.suppress(ConnectionRefusedError),
+        pytest.raises(ConnectionRefusedError),
     ):
         dial(port)
-        pytest.fail('it was not refused')
     dial(port)
 
 

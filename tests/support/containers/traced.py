@@ -14,7 +14,6 @@ EXCEPTIONS = {
     ),
     'a traced pod has no namespaces': (
         'test_a_pod_shares_the_machines_namespaces_when_it_asks_for_them',
-        'test_a_shell_has_the_clusters_names_and_api_and_the_users_id_and_passes_on_the_exit_code',
         'test_dev_shm_has_64_mib_and_runs_no_programs',
         'test_a_container_in_a_control_group_does_not_swap',
         'test_no_memory_of_a_pod_lies_in_the_machines_dev_shm',

@@ -178,11 +178,12 @@ class PodView:
     def peer(self, real: Endpoint) -> Endpoint:
         """The endpoint that the pod sees for a real peer. No peer outside the pod is shown as localhost."""
         host = real[0]
-        if host.startswith(_OUTSIDERS):
-            return self.gateway, real[1]
         if family_of(host) is IPV6:
             return real
-        return self._names.get(host) or self.map.shown(host), self._ports.get(real, real[1])
+        shown = self.map.shown(host)
+        if host not in self._names and shown.startswith(IPV4_LOOPBACK_PREFIX if self.map.ranges else _OUTSIDERS):
+            return self.gateway, real[1]
+        return self._names.get(host, shown), self._ports.get(real, real[1])
 
     def own_name(self, kind: int, real: Endpoint, peer: Endpoint | None) -> Endpoint:
         """The endpoint that the pod sees for one of its sockets. peer: as the pod sees it; None if unconnected."""
