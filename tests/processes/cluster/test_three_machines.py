@@ -251,13 +251,13 @@ def test_a_machine_runs_only_once_and_a_new_start_waits_for_its_stop(new_cluster
 def test_a_machine_under_nohup_outlives_a_hangup_and_leaves_nothing_after_sigkill(
     new_cluster: Callable[[], LocalCluster],
 ) -> None:
-    """It has no majority, so its agent does not end its pods. A static pod runs without the API."""
+    """It has no majority, so its agent does not end its pods. On loopback, a static pod runs before the API."""
     cluster = new_cluster()
     layout = Layout(cluster.data)
     layout.manifests(1).mkdir(parents=True)
     (layout.manifests(1) / 'pod.json').write_text(json.dumps(STATIC_POD))
     with contextlib.closing(Window(cluster.environment)) as window:
-        window.run(['env', '--ignore-signal=HUP', *server(cluster, 1)])
+        window.run(['env', '--ignore-signal=HUP', *server(cluster, 1), '--pod-network=loopback'])
         window.shows('store-1 started')
         [command] = window.processes()
         command.send_signal(signal.SIGHUP)

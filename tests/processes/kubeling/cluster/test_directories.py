@@ -239,7 +239,7 @@ def test_a_private_cluster_gives_its_ranges_to_all_components_at_every_start(kct
 
 @pytest.mark.parametrize('start', ['cluster up', 'cluster restart', 'server'])
 def test_an_existing_cluster_keeps_its_network(kctl, machine, start):
-    assert kctl('cluster up --stores 1').flags
+    assert kctl('cluster up --stores 1 --pod-network loopback').flags
     assert 'holds a cluster with --pod-network loopback. That cannot change' in kctl(f'{start} {PRIVATE}').err
 
 
@@ -264,11 +264,14 @@ def test_the_users_own_file_sets_the_defaults_of_new_clusters_only(kctl, tmp_pat
         return re.findall(r'--cluster-cidr (\S+)', kctl(f'cluster up --stores 1 --nodes 1 {line}').flags['node-1'])
 
     monkeypatch.setenv('XDG_CONFIG_HOME', str(tmp_path))
-    assert ranges('--data-dir old') == []
+    assert ranges('--data-dir old') == ['10.244.0.0/16']
     touch(tmp_path, 'kubeling/kubeling.yaml')
     (tmp_path / 'kubeling/kubeling.yaml').write_text('pod-network: private\ncluster-cidr: 10.7.0.0/16')
     assert ranges('--data-dir new') == ['10.7.0.0/16']
-    assert ranges('--data-dir old') == ranges('--data-dir other --pod-network loopback') == []
+    assert ranges('--data-dir old') == ['10.244.0.0/16']
+    assert ranges('--data-dir other --pod-network loopback') == []
+    (tmp_path / 'kubeling/kubeling.yaml').write_text('pod-network: loopback\ncluster-cidr: 10.7.0.0/16')
+    assert ranges('--data-dir third') == []
     (tmp_path / 'kubeling/kubeling.yaml').write_text('nodes: 3')
     assert 'unknown key nodes; it may have pod-network' in kctl('cluster up').err
 
@@ -276,7 +279,7 @@ def test_the_users_own_file_sets_the_defaults_of_new_clusters_only(kctl, tmp_pat
 @pytest.mark.parametrize(
     ('start', 'line', 'said'),
     [
-        ('', 'shell true', 'directly. `kctl shell` is for a cluster that was created with --pod-network private'),
+        ('--pod-network loopback', 'shell true', 'directly. `kctl shell` is for a cluster with private addresses'),
         (PRIVATE, 'shell true', 'does not run; `'),
         (PRIVATE, 'shell --node node-3 true', 'the nodes of this machine are: node-1, node-2'),
     ],
