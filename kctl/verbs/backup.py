@@ -113,7 +113,7 @@ def restore(
     if not forwarding.data_inside():
         _forward_restore(data, completed(given, data), env)
     options = restoring.RestoreOptions(name=name, address=address, nodes=nodes, volumes=volumes, leave=frozenset(leave))
-    with exclusive_lock(Layout(data), env):
+    with exclusive_lock(Layout(data), env, starts=True):
         launch.require_stopped(data, env)
         if not force and (env.disk.exists(data / 'cluster.json') or intact.remains(data)):
             raise ClusterError(f'{data} holds a cluster; add --force to replace it, or name another --data-dir.')

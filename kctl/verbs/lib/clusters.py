@@ -6,7 +6,7 @@ import os
 import shlex
 import sys
 from collections.abc import Callable
-from functools import wraps
+from functools import partial, wraps
 from pathlib import Path
 from typing import Any, cast
 
@@ -19,6 +19,7 @@ from kctl.verbs.lib import forwarding
 from kctl.verbs.lib.flags import F
 from kctl.verbs.lib.session import GlobalFlags
 from kctl.verbs.lib.suggestions import AdvisingGroup
+from kubeling.cluster.directory import started
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import SHELL_VARIABLE, Layout
 
@@ -61,9 +62,33 @@ def from_options(command: F) -> F:
     return source(trust(command))
 
 
-def data_dir_option(default: Path | Callable[[], Path], also: str = '', **more: Any) -> Callable[[F], F]:
+def data_dir_option(
+    default: Path | Callable[[], Path], also: str = '', meant: Callable[[click.Context, Path], Path] | None = None
+) -> Callable[[F], F]:
+    """The option `--data-dir`. meant: may choose another directory."""
+
+    def chosen(ctx: click.Context, option: click.Parameter, data: Path) -> Path:
+        data = require_started(ctx, option, data)
+        return meant(ctx, data) if meant else data
+
     text = f"The cluster's data, certificates and logs. Default: .kubeling{also}."
-    return click.option('--data-dir', type=DIRECTORY, default=default, help=text, **more)
+    return click.option('--data-dir', type=DIRECTORY, default=default, help=text, callback=chosen)
+
+
+def require_started(ctx: click.Context, _option: click.Parameter, data: Path) -> Path:
+    """The callback of `--data-dir`. It refuses a default directory that this user has not started."""
+    is_default = ctx.get_parameter_source('data_dir') is click.core.ParameterSource.DEFAULT
+    if (
+        is_default
+        and not ctx.resilient_parsing
+        and not forwarding.data_inside()
+        and started.is_foreign(data, Env.real())
+    ):
+        raise click.ClickException(
+            f'you have not started {data} on this machine, and its files could run programs as you. '
+            f'If you trust it, add --data-dir {data}; after one start, that is no longer needed.'
+        )
+    return data
 
 
 def _usual_data() -> Path:
@@ -120,12 +145,12 @@ def _forwarded(option: Callable[[Any], Any]) -> Callable[[F], F]:
     return decorate
 
 
-OUTER_DATA_DIR = data_dir_option(_usual_data, callback=lambda ctx, _, usual: meant_data(ctx, usual, only_shows=False))
+OUTER_DATA_DIR = data_dir_option(_usual_data, meant=partial(meant_data, only_shows=False))
 """The option for commands that are not forwarded, because they act on the container itself."""
 OUTER_SHOWN_DATA_DIR = data_dir_option(
     _usual_data,
     ", or else that of the kubeconfig's cluster",
-    callback=lambda ctx, _, usual: meant_data(ctx, usual, only_shows=True),
+    meant=partial(meant_data, only_shows=True),
 )
 DATA_DIR = _forwarded(OUTER_DATA_DIR)
 SHOWN_DATA_DIR = _forwarded(OUTER_SHOWN_DATA_DIR)

@@ -96,13 +96,31 @@ class GlobalFlags:
         )
 
     def files(self) -> list[Path]:
-        """The kubeconfig to use: --kubeconfig, $KUBECONFIG, ./.kubeling/kubeconfig or ~/.kube/config; empty if none."""
+        """The kubeconfig to use: --kubeconfig, $KUBECONFIG, ./.kubeling/kubeconfig or ~/.kube/config; empty if none.
+
+        Raises CommandError.
+        """
         if self.kubeconfig:
             return [Path(self.kubeconfig)]
         named = [Path(p) for p in os.environ.get('KUBECONFIG', '').split(os.pathsep) if p]
         if named:
             return named
-        return [path for path in usual_files() if path.exists()][:1]
+        local, at_home = usual_files()
+        if os.path.exists(local):
+            _require_started(local)
+            return [local]
+        return [at_home] if at_home.exists() else []
+
+
+def _require_started(kubeconfig: Path) -> None:
+    from kcore.env import Env  # noqa: PLC0415 — only commands that talk to a server pay for it
+    from kubeling.cluster.directory import started  # noqa: PLC0415
+
+    if started.is_foreign(kubeconfig.parent, Env.real()):
+        raise CommandError(
+            f'you have not started the cluster of {kubeconfig} on this machine, and that file could run programs as '
+            'you. Name the file to use with --kubeconfig or KUBECONFIG'
+        )
 
 
 def usual_files() -> tuple[Path, Path]:
@@ -164,9 +182,10 @@ class Session:
         """The kubeconfig. It is named if kubectl would take another, as `kctl` does one directory further down."""
         local, at_home = usual_files()
         is_chosen = self.flags.kubeconfig or os.environ.get('KUBECONFIG')
-        if not (is_chosen or self.is_quiet) and local.exists() and at_home.exists():
+        files = self.flags.files()
+        if not (is_chosen or self.is_quiet) and files == [local] and at_home.exists():
             warn(f'Using {local}, where kubectl would use {at_home}. Set KUBECONFIG to choose.')
-        return self.flags.files()
+        return files
 
     @cached_property
     def config(self) -> ClientConfig:

@@ -30,7 +30,7 @@ Say = Callable[[str], None]
 def opened(engine: Engine, data: Path, base_image: str, env: Env, say: Say) -> Iterator[Container]:
     """Lock a directory, and yield its container or a new one. That stays only if the block has made a cluster."""
     engine.require_running()
-    with lock.exclusive_lock(Layout(data), env, say):
+    with lock.exclusive_lock(Layout(data), env, say, starts=True):
         found = record.load(data, env)
         try:
             yield found or _create(engine, data, base_image or image.DEFAULT_BASE, env, say)

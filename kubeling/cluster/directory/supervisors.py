@@ -111,6 +111,16 @@ def everywhere(env: Env) -> list[Running]:
     return found
 
 
+def users_of(data: Path, env: Env) -> set[int]:
+    """The ids of the users who run a supervisor in a directory, as far as this user may inspect them."""
+    found = set()
+    for running in everywhere(env):
+        with contextlib.suppress(psutil.Error):
+            if running.data == data:
+                found.add(running.process.uids().effective)
+    return found
+
+
 def _without_claims(env: Env) -> Iterator[Running]:
     """This user's supervisors, on a system that has no abstract sockets."""
     for data in known.directories(env):

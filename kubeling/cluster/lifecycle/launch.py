@@ -49,7 +49,7 @@ def supervise(data: Path, given: Overrides, machine: int, env: Env) -> None:
     release.checked(layout, requested, env, new=Layout.load(layout.data, env) is None)
     finish_stop(layout.data, env, say)
     with contextlib.ExitStack() as locked:
-        locked.enter_context(exclusive_lock(layout, env, say))
+        locked.enter_context(exclusive_lock(layout, env, say, starts=True))
         layout = layout_for(data, given, env, in_terminals=True)  # another terminal may have created it
         if requested:  # else the request of another terminal stands
             release.leave(layout, requested, env, new=Layout.load(layout.data, env) is None)

@@ -65,7 +65,7 @@ def start_cluster(
     if restart:  # only now, so that a wrong option leaves the cluster running
         down.down(layout, env, progress.say)
     owner = linux.open_process(os.getppid()) if with_parent else None
-    with lock.exclusive_lock(layout, env, progress.say) as held:
+    with lock.exclusive_lock(layout, env, progress.say, starts=True) as held:
         layout = preparation.layout_for(data, given, env)  # the holder of the lock may have changed it
         before = Layout.load(data, env)
         running = supervisors.of(layout, env).get(supervisors.SUPERVISOR)

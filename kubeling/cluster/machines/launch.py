@@ -89,7 +89,7 @@ def run(start: Start, env: Env) -> None:
         if inherited:
             layout = load_machine(start.data, env)
         else:
-            locked.enter_context(exclusive_lock(Layout(start.data), env, say))
+            locked.enter_context(exclusive_lock(Layout(start.data), env, say, starts=True))
             require_stopped(start.data, env)
             is_new = Layout.load(start.data, env) is None and not start.urls
             if not start.urls:

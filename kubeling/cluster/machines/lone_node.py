@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+import os
 import sys
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,6 +19,7 @@ from knode.agent import main as agent
 from knode.agent.discovery import DiscoveredCluster
 from knode.agent.join import Credentials
 from knode.node.config import NodeConfig
+from kubeling.cluster.directory import started
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines.settings import host_name, source_address
 from kubeling.cluster.plan import arguments, node_flags
@@ -58,6 +60,8 @@ class LoneNode:
             listen = join_address(listen, KUBELET_PORT)
         host = listen.rpartition(':')[0].strip('[]')  # the agent's own settings refuse a wrong port
         gitignore.make_directory(env.disk, self.data)
+        os.close(os.open(self.data / started.LOCK_FILE, os.O_CREAT, 0o600))
+        started.add(self.data, env)
         credentials = Credentials(env, self.data.absolute(), name, host)
         if found is not None:
             asyncio.run(credentials.request(found))

@@ -20,7 +20,7 @@ from kubeling.cluster import release
 from kubeling.cluster.lifecycle import down
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import SETTINGS
-from tests.support.kubeling.cluster.directories import ENV, PRIVATE, STARTS, data, kctl, machine, touch
+from tests.support.kubeling.cluster.directories import ENV, NAMED, PRIVATE, STARTS, data, kctl, machine, touch
 from tests.support.ports import free_port
 
 __all__ = ['data', 'kctl', 'machine']
@@ -62,7 +62,7 @@ def test_a_cluster_with_a_damaged_file_can_be_stopped_and_deleted(kctl, data):
 )
 def test_delete_keeps_foreign_files_whose_names_look_like_those_of_a_cluster(kctl, data, before, after):
     touch(data, *before)
-    assert kctl('cluster up').flags
+    assert kctl('cluster up', NAMED).flags
     touch(data, *after)
     assert kctl('cluster delete -y').code == 0
     assert [name for name in (*before, *after) if not (data / name).exists()] == []
@@ -74,7 +74,7 @@ def test_delete_keeps_foreign_files_whose_names_look_like_those_of_a_cluster(kct
 @pytest.mark.parametrize('others', [[], ['.kubeling/images/cat.png', '.kubeling/notes.txt']])
 def test_git_takes_no_file_of_a_cluster_and_every_other_one(kctl, tmp_path, start, others):
     touch(tmp_path, *others)
-    assert kctl(start).flags
+    assert kctl(start, NAMED).flags
     subprocess.run(['git', 'init', '-q'], check=True)
     listed = subprocess.run(['git', 'ls-files', '-o', '--exclude-standard'], capture_output=True, text=True, check=True)
     assert listed.stdout.split() == others
@@ -84,8 +84,8 @@ def test_git_takes_no_file_of_a_cluster_and_every_other_one(kctl, tmp_path, star
 def test_delete_removes_what_git_clean_could_not(kctl, data, started_again):
     touch(data, 'persistent-volumes/pvc-1/data/private/file')
     if started_again:
-        assert kctl('cluster up').flags
-    done = kctl('cluster delete -y')
+        assert kctl('cluster up', NAMED).flags
+    done = kctl('cluster delete -y', NAMED)
     assert not data.exists(), done.err
 
 
@@ -158,7 +158,7 @@ def test_paths_in_the_configuration_file_are_relative_to_it(kctl, tmp_path, data
 def test_a_relative_path_is_never_taken_from_the_working_directory(kctl, tmp_path, data):
     touch(tmp_path, 'volumes/claim', '.kubeling/kubeling.yaml')
     (data / 'kubeling.yaml').write_text('node: {volume-dir: volumes}')
-    done = kctl('cluster up')
+    done = kctl('cluster up', NAMED)
     assert f'--volume-dir {data}/volumes' in done.flags['node-1']
 
 
@@ -338,6 +338,6 @@ def test_the_schema_agrees_with_what_a_start_takes(kctl, data):
     wrong = ('nodes: 201', 'nodes: [1]', 'nodse: 1', 'pod-network: other', 'from: a', 'node: {pod: 1}', 'node: 3')
     for text in (*wrong, right):
         (data / 'kubeling.yaml').write_text(text)
-        done = kctl('cluster up')
+        done = kctl('cluster up', NAMED)
         errors = [error.message for error in validator.iter_errors(goyaml.load_settings(text))]
         assert bool(errors) == bool(done.code) == (text in wrong), (text, errors, done.err)

@@ -15,9 +15,11 @@ from knode.node.linux import userns
 from kubeling.cluster.lifecycle import launch, preparation
 from kubeling.cluster.machines import launch as machine_launch
 from kubeling.cluster.machines import settings
-from kubeling.cluster.settings import network
+from kubeling.cluster.settings import network, sandbox
 
 ENV = Env.real()
+NAMED = '--data-dir=.kubeling'
+"""A directory that has files before its first start must be named."""
 
 
 class Started(BaseException):
@@ -87,4 +89,5 @@ def machine(monkeypatch):
     networks = {IPv4Network('192.168.1.0/24'): 'eth0'}
     monkeypatch.setattr(network, 'machine_networks', lambda: networks)
     monkeypatch.setattr(userns, 'best_user_id_mode', lambda: userns.UserIdMode.SINGLE)
+    monkeypatch.setattr(sandbox, 'why_not_private', lambda *_: '')
     return networks

@@ -160,7 +160,7 @@ def test_the_default_ranges_avoid_the_networks_of_the_machine(tmp_path, machine)
 @pytest.mark.parametrize(
     ('options', 'said'),
     [
-        ('--cluster-cidr 10.1.0.0/16', 'need --pod-network private'),
+        ('--pod-network loopback --cluster-cidr 10.1.0.0/16', 'need --pod-network private'),
         (f'{PRIVATE} --cluster-cidr 10.1.0.1/16', 'has host bits set'),
         (f'{PRIVATE} --cluster-cidr fd11::/64', 'each node needs a /64'),
         ('--pod-network private --cluster-cidr 10.1.0.0/16,10.2.0.0/16', 'more than one range of an IP family'),
