@@ -28,12 +28,10 @@ def pods(cluster: LocalCluster) -> list[dict[str, Any]]:
 
 
 def container_processes(cluster: LocalCluster, pod_ip: str) -> list[psutil.Process]:
-    """The processes that listen on a pod's address: its containers."""
-    return [
-        psutil.Process(c.pid)
-        for c in psutil.net_connections('tcp')
-        if c.status == psutil.CONN_LISTEN and c.laddr and c.laddr.ip == pod_ip and c.pid
-    ]
+    """The processes of a pod that the example's program runs in."""
+    found = ((process, process.info['environ'] or {}) for process in psutil.process_iter(['environ']))
+    folder = f'{cluster.data}/'
+    return [p for p, env in found if env.get('POD_IP') == pod_ip and env.get('KUBELING_POD_DIR', '').startswith(folder)]
 
 
 def until(cluster: LocalCluster, name: str, jsonpath: str) -> None:

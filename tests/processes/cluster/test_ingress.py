@@ -45,7 +45,7 @@ spec:
 
 def proxies(cluster: LocalCluster) -> set[psutil.Process]:
     commands = ((process, ' '.join(process.info['cmdline'] or ())) for process in psutil.process_iter(['cmdline']))
-    return {process for process, command in commands if f'-m kingress --kubeconfig {cluster.data}/' in command}
+    return {process for process, command in commands if f' kingress --kubeconfig {cluster.data}/' in command}
 
 
 def test_an_ingress_answers_and_survives_the_death_of_proxy_agent_and_manager(new_cluster):

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from kclient.errors import Forbidden
-from tests.support.clusters import new_cluster  # noqa: F401 — fixture
+from tests.support.clusters import LOOPBACK, new_cluster  # noqa: F401 — fixture
 from tests.support.containers.fixtures import ORDINARY, USERS
 from tests.support.containers.refusals import WITHOUT_NAMESPACES
 from tests.support.paths import ROOT
@@ -74,7 +74,7 @@ async def test_a_tenant_gets_exactly_the_access_that_the_security_table_lists(si
     cluster = site.cluster
     cluster.prefix = ORDINARY if user == 'ordinary' and os.geteuid() == 0 else ()
     cluster.settings['PATH'] = f'{cluster.environment["PATH"]}:/{MARKER}'
-    cluster.up('--stores', '1', '--nodes', '1', '--image-sources', 'catalogue,registry')
+    cluster.up('--stores', '1', '--nodes', '1', '--image-sources', 'catalogue,registry', *LOOPBACK)  # the more open one
     cluster.kctl('image', 'pull', image := registry.image('shell'))
     expected = {row: said for row, said in table().items() if row not in {NO_NAMESPACES, *ELSEWHERE}}
     found = await verdicts(replace(site, image=image), list(expected))

@@ -66,7 +66,7 @@ SERVE = """
 import http.client, http.server, os, socketserver, threading, time
 os.chdir('/etc')
 socketserver.TCPServer.allow_reuse_address = True
-server = socketserver.TCPServer((os.environ['POD_IP'], 8080), http.server.SimpleHTTPRequestHandler)
+server = socketserver.TCPServer((os.environ.get('POD_IP', '0.0.0.0'), 8080), http.server.SimpleHTTPRequestHandler)
 threading.Thread(target=server.serve_forever, daemon=True).start()
 while True:
     time.sleep(0.05)

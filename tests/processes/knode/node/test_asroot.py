@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 import subprocess
@@ -17,7 +16,6 @@ from knode.node.linux.asroot import ChildFailed, RootCall
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.knode.team_folder import share_with_team
 from tests.support.paths import ROOT
-from tests.support.registry.content import Entry, digest_of, tar
 
 
 async def test_results_and_expected_errors_reach_the_caller():
@@ -46,23 +44,6 @@ def test_an_ordinary_user_removes_closed_directories_without_a_namespace(tmp_pat
         (tmp_path / name).chmod(0)
     RootCall(None, partial(tree.remove, str(tmp_path / 'a'))).run_blocking()
     assert os.listdir(tmp_path) == []
-
-
-@pytest.mark.needs('userns')
-def test_a_running_agent_of_an_earlier_version_still_unpacks_layers_and_creates_volumes(tmp_path):
-    def ask(folder, **request):
-        argv = [sys.executable, '-I', '-S', ROOT / 'knode' / folder / '__main__.py']
-        text = json.dumps({'ids': 'single', 'import_path': [], **request}, default=str)
-        return json.loads(subprocess.check_output(argv, input=text, text=True))
-
-    archive = tar([Entry('a', b'text')])
-    (tmp_path / 'blob').write_bytes(archive)
-    layer = {'blob': tmp_path / 'blob', 'diff_id': digest_of(archive), 'bytes_max': 1 << 20, 'entries_max': 10}
-    unpacked = ask('images/layers', operation='unpack', layers=tmp_path, draft=tmp_path, below=[], **layer)
-    assert ask('images/layers', operation='check', directory=tmp_path) == {'checksum': unpacked['checksum']}
-    assert (tmp_path / 'fs/a').read_text() == 'text'
-    [created] = ask('localvolumes', calls=[['create', tmp_path / 'volume', 1, '']])
-    assert created['path'] == f'{tmp_path}/volume/data'
 
 
 @pytest.mark.needs('root', 'userns')

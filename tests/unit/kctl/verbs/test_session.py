@@ -6,9 +6,10 @@ import json
 
 import pytest
 
+from kcore.env import Env
 from kctl.main import main
 from kctl.verbs.lib.session import GlobalFlags, Session
-from kubeling.cluster.directory import supervisors
+from kubeling.cluster.directory import started, supervisors
 
 
 def write_kubeconfig(file, server):
@@ -27,6 +28,8 @@ def test_the_local_kubeconfig_is_named_if_kubectl_would_take_another(tmp_path, m
     monkeypatch.setenv('HOME', str(tmp_path))
     monkeypatch.delenv('KUBECONFIG', raising=False)
     write_kubeconfig(tmp_path / '.kubeling/kubeconfig', 'https://127.0.0.1:1')
+    (tmp_path / '.kubeling' / started.LOCK_FILE).touch()
+    started.add(tmp_path / '.kubeling', Env.real())
     if is_also_at_home:
         write_kubeconfig(tmp_path / '.kube/config', 'https://127.0.0.1:2')
     assert Session(GlobalFlags()).config.servers == ('https://127.0.0.1:1',)

@@ -16,7 +16,7 @@ from kubeling.cluster.machines import settings
 from kubeling.cluster.settings import network
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import override
-from tests.support.kubeling.cluster.directories import ENV, PRIVATE, STARTS, data, kctl, machine, touch
+from tests.support.kubeling.cluster.directories import ENV, NAMED, PRIVATE, STARTS, data, kctl, machine, touch
 
 __all__ = ['data', 'kctl', 'machine']
 
@@ -25,7 +25,7 @@ __all__ = ['data', 'kctl', 'machine']
 @pytest.mark.parametrize('sign', ['store-1/wal/0.wal', 'api-1/history/x', 'node-1/pod-cidr'])
 def test_a_cluster_that_has_run_is_not_created_anew_when_its_file_is_lost(kctl, data, start, sign):
     touch(data, sign)
-    assert f'has {sign.partition("/")[0]}, but no cluster.json' in kctl(start).err
+    assert f'has {sign.partition("/")[0]}, but no cluster.json' in kctl(start, NAMED).err
 
 
 def test_a_damaged_roster_of_the_only_server_is_reported_with_its_remedy(kctl, data):
@@ -58,13 +58,13 @@ def test_delete_removes_all_volumes_but_no_backup_and_no_file_of_the_user(data):
 def test_delete_removes_nothing_if_cluster_json_belongs_to_another_program(kctl, data):
     touch(data, 'kubeconfig')
     (data / 'cluster.json').write_text('{"name": "prod"}')
-    assert 'there is no cluster' in kctl('cluster delete -y').err
+    assert 'there is no cluster' in kctl('cluster delete -y', NAMED).err
 
 
 @STARTS
 def test_a_new_cluster_does_not_overwrite_a_kubeconfig(kctl, data, start):
     touch(data, 'kubeconfig')
-    assert 'would overwrite' in kctl(start).err
+    assert 'would overwrite' in kctl(start, NAMED).err
 
 
 def test_a_server_with_another_address_explains_how_to_change_it(kctl, monkeypatch):
@@ -114,7 +114,7 @@ def test_a_personal_kubeconfig_is_not_tied_to_one_server(kctl, tmp_path, base):
 def test_a_mistake_in_the_configuration_file_is_named(kctl, data, text, said):
     touch(data, 'kubeling.yaml')
     (data / 'kubeling.yaml').write_text(text)
-    done = kctl('server')
+    done = kctl('server', NAMED)
     assert done.code, done.err
     assert 'kubeling.yaml' in done.err, done.err
     assert said in done.err, done.err

@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import socket
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from ipaddress import IPv4Network
 from pathlib import Path
 
@@ -158,7 +158,7 @@ def test_an_older_cluster_has_stand_ins_only_if_it_has_named_them(
 
 def test_only_an_older_cluster_pulls_with_the_users_logins_unasked(tmp_path: Path) -> None:
     def has_logins(layout: Layout) -> bool:
-        flags = {'name': 'n', 'kubeconfig': 'unused', 'data-dir': str(tmp_path / 'n'), **node_flags(layout.settings)}
+        flags = {'name': 'n', 'kubeconfig': 'unused', 'data-dir': str(tmp_path / 'n'), **node_flags(layout)}
         images = open_images(NodeConfig.load(arguments(flags), prog='node'), ENV).registry
         assert images is not None
         return images.place.docker_config is not None
@@ -174,7 +174,7 @@ def test_mirrors_and_plain_registries_are_kept_until_they_are_cleared(tmp_path: 
     mirrors = ('http://a.test', 'r.test=https://b.test/r', 'https://c.test')
     start(tmp_path, registry_mirrors=mirrors, insecure_registries=('d.test:5000',)).save(ENV)
     kept = start(tmp_path)
-    assert node_flags(replace(kept.settings, image_sources=())) == {
+    assert node_flags(kept.changed(override(image_sources=()))) == {
         'registry-mirrors': 'docker.io=http://a.test https://c.test,r.test=https://b.test/r',
         'insecure-registries': 'd.test:5000',
         'sandbox': 'auto',

@@ -435,10 +435,12 @@ async def test_only_a_socket_that_is_bound_to_the_address_itself_sees_a_loopback
     proxy.work.address = OTHER
     client = f'{NET}.77'
     made = []
-    with socket.socket(type=kind) as server:
-        server.bind(backend(10).address)
-        if kind == socket.SOCK_STREAM:
-            server.listen()
+    with socket.socket(type=kind) as server, socket.socket(type=kind) as program:
+        for sock, host in ((server, backend(10).ip), (program, '')):
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+            sock.bind((host, backend(10).port))
+            if kind == socket.SOCK_STREAM:
+                sock.listen()
         for n in (10, 11):
             proxy.work.toward(kind, client, backend(n).address, made.append)
     with made[0] as exact, made[1] as other:

@@ -29,7 +29,7 @@ DISMISSED = {
     'set by the unit or by systemd': 'PATH HOME XDG_CONFIG_HOME XDG_RUNTIME_DIR SYSTEMD_EXEC_PID NOTIFY_SOCKET',
     'read by stand-ins': 'WEB_ROOT POD_IP POD_IPS ECHO_TEXT PORT',
     'read inside pods': 'HOSTNAME KUBERNETES_SERVICE_HOST KUBERNETES_SERVICE_PORT',
-    'read by commands, not by a running machine': 'KUBECONFIG XDG_CONFIG_DIRS',
+    'read by commands, not by a running machine': 'KUBECONFIG XDG_CONFIG_DIRS SUDO_UID',
     'would undo an upgrade': 'PYTHONPATH',
 }
 
