@@ -20,7 +20,7 @@ from kctl.verbs import cluster_run
 from knode.runtime import cgroups
 from kubeling.cluster.directory.processes import wait_for_exit
 from kubeling.gaps import UNCHECKED
-from tests.support.clusters import command_line
+from tests.support.clusters import LOOPBACK, command_line
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.paths import ROOT
 
@@ -162,7 +162,9 @@ def gaps_in(text):
 
 
 def test_a_strict_run_fails_for_the_gaps_of_a_pod_that_is_gone(start):
-    process = start('--nodes=1', '--sandbox=tracing', '--strict', '--accept=stand-ins', 'sh', '-ec', WITH_GAPS)
+    process = start(
+        *LOOPBACK, '--nodes=1', '--sandbox=tracing', '--strict', '--accept=stand-ins', 'sh', '-ec', WITH_GAPS
+    )
     out, err = process.communicate()
     assert process.returncode == UNCHECKED, err
     assert gaps_in(out) == ['stand-ins', 'network-policies', 'security-context']
