@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.support.manual.session import typed
+from tests.support.manual.session import configure, typed
 from tests.support.manual.shell import replay
 from tests.support.paths import ROOT
 
@@ -10,9 +10,6 @@ from tests.support.paths import ROOT
 def test_the_page_on_devices_prints_what_it_shows(new_cluster) -> None:
     cluster = new_cluster()
     cluster.data = cluster.data.with_name('.kubeling')
-    cluster.data.mkdir()
-    (cluster.data / 'kubeling.yaml').write_text(
-        f'{{port-base: {cluster.port_base}, stores: 1, image-sources: catalogue}}'
-    )
+    configure(cluster, {'stores': 1, 'image-sources': 'catalogue'})
     (cluster.data.parent / 'examples').symlink_to(ROOT / 'examples')
     replay((ROOT / 'docs/run/devices.md').read_text(), lambda command: typed(cluster, command))

@@ -8,6 +8,7 @@ import re
 import pytest
 
 from tests.support.manual.pages import blocks
+from tests.support.manual.session import configure
 from tests.support.manual.shell import replay
 from tests.support.paths import ROOT
 from tests.support.registry.content import tar
@@ -33,9 +34,7 @@ def test_the_page_works_and_a_push_reaches_the_next_pod_of_a_tenant_also_on_a_la
     project = tmp_path / 'shop'
     cluster.data, host = project / '.kubeling', f'localhost:{cluster.port_base + 15}'
     cluster.settings |= {'PYTHONPATH': str(ROOT), 'HTTPS_PROXY': f'http://{host}'}  # no FROM can reach Docker Hub
-    cluster.data.mkdir(parents=True)
-    options = {'port-base': cluster.port_base, 'stores': 1, 'nodes': 1, 'pod-network': 'private'}
-    (cluster.data / 'kubeling.yaml').write_text(json.dumps(options))
+    configure(cluster, {'stores': 1, 'nodes': 1})
     (project / 'Dockerfile').write_text(blocks(PAGE, 'dockerfile')[0])
     (tmp_path / 'base').mkdir()
     (tmp_path / 'base' / 'files.tar').write_bytes(tar(shell()[0][0]))

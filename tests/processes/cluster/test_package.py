@@ -138,8 +138,7 @@ def test_an_installed_package_passes_the_readmes_test_and_runs_the_first_cluster
     cluster = new_cluster()
     work = tmp_path / 'work'
     cluster.data = work / '.kubeling'
-    cluster.data.mkdir(parents=True)
-    (cluster.data / 'kubeling.yaml').write_text(f'port-base: {cluster.port_base}')
+    work.mkdir()
     path = f'{tmp_path / "env" / "bin"}:{os.defpath}'
     cluster.settings = {'PATH': path, 'KUBECONFIG': '', 'XDG_DATA_HOME': str(tmp_path)}
 
@@ -153,5 +152,5 @@ def test_an_installed_package_passes_the_readmes_test_and_runs_the_first_cluster
     (work / 'test_web.py').write_text(test)
     assert ' 1 passed' in typed('python -m pytest')
     replay((DOCS / 'start/first-cluster.md').read_text().partition('\n## ')[2], typed)
-    assert os.listdir(cluster.data) == ['kubeling.yaml']
+    assert not cluster.data.exists()
     assert len(copies(tmp_path)) == 1
