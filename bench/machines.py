@@ -27,6 +27,7 @@ from kclient.blocking.http import Http
 from kcore.meta.objects import Obj
 from scripts.lab import progress
 from scripts.lab.cluster import LabCluster, until
+from scripts.lab.localcluster import ON_LOOPBACK
 from scripts.lab.machines import Lab, Machine, unavailable
 from scripts.lab.usage import cpu_s
 
@@ -57,7 +58,7 @@ def run(settings: Settings) -> None:
 @contextlib.contextmanager
 def _cluster(count: int, mode: str) -> Iterator[tuple[list[Machine], Http]]:
     with tempfile.TemporaryDirectory() as folder, Lab(Path(folder)) as lab:
-        cluster = LabCluster(lab)
+        cluster = LabCluster(lab, ON_LOOPBACK)
         machines = cluster.form(1, count - 1, '--network', mode)
         with cluster.api(machines[0]) as api:
             yield machines, api

@@ -150,10 +150,16 @@ def _devices_flag(settings: ClusterSettings) -> dict[str, str]:
     return {'devices': ','.join(settings.devices)} if settings.devices else {}
 
 
-def _advertise_flag(layout: Layout, n: int) -> dict[str, str]:
+def advertised_address(layout: Layout, n: int) -> str:
+    """HOST:PORT by which the cluster knows an API server. Pods with private addresses do not reach localhost."""
     host, port = layout.address('api', n)
-    private = layout.settings.is_private and host == LOCALHOST
-    return {'advertise': join_address(api_address(ip_ranges(layout.cluster_cidr)[0]), port)} if private else {}
+    is_relayed = layout.settings.is_private and host == LOCALHOST
+    return join_address(api_address(ip_ranges(layout.cluster_cidr)[0]) if is_relayed else host, port)
+
+
+def _advertise_flag(layout: Layout, n: int) -> dict[str, str]:
+    address = advertised_address(layout, n)
+    return {'advertise': address} if address != host_and_port(layout.address('api', n)) else {}
 
 
 def _private_flag(layout: Layout) -> dict[str, str]:

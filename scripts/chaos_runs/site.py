@@ -15,6 +15,7 @@ from kcore.env import Env
 from scripts.chaos_runs.contents import REGISTRY_PORT, image
 from scripts.chaos_runs.disk import Disk
 from scripts.lab.cluster import until
+from scripts.lab.localcluster import ON_LOOPBACK
 from scripts.lab.machines import LabError, Machine
 from tests.support.registry.server import RegistryServer
 
@@ -34,7 +35,7 @@ class Site:
         for node in NODES:  # the disk will cover these; the guard finds the nodes' control groups by them
             (self._data / node).mkdir(parents=True)
         self._environment = {'KUBECONFIG': str(self._data / 'kubeconfig'), 'KUBELING_IMAGE_SOURCES': 'registry'}
-        self._environment |= variables
+        self._environment |= {**ON_LOOPBACK, **variables}  # the pods' journal is a hostPath of all nodes
         self._image = image()
         self._registry = contextlib.ExitStack()
 

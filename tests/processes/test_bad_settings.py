@@ -30,10 +30,11 @@ from knode.node.linux import userns
 from kstore import __main__ as kstore
 from kstore.standalone import launch as standalone
 from kstore.standalone import sources
+from kubeling.cluster import forks
 from kubeling.cluster.compat import flags as envtest
 from kubeling.cluster.compat.apiserver import DURATIONS
 from kubeling.cluster.compat.envtest import apiserver, etcd
-from kubeling.cluster.directory import claims, processes
+from kubeling.cluster.directory import claims
 from kubeling.cluster.lifecycle import launch, preparation
 from kubeling.cluster.settings import components, configfile, network
 from kubeling.testing import Cluster
@@ -108,7 +109,8 @@ def trials(tmp_path, monkeypatch) -> Trials:
     monkeypatch.setattr(network, 'machine_networks', dict)
     monkeypatch.setattr(userns, 'best_user_id_mode', lambda: userns.UserIdMode.SINGLE)
     monkeypatch.setattr(socket, 'getaddrinfo', resolve)
-    monkeypatch.setattr(processes, 'in_a_fork', lambda call: call())
+    monkeypatch.setattr(forks, 'in_a_fork', lambda call: call())
+    monkeypatch.setattr(network, 'obstacle', lambda _: '')
     monkeypatch.setattr(standalone, '_direct_log', lambda _: None)
     return Trials()
 

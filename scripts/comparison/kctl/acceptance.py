@@ -15,7 +15,7 @@ import shutil
 import tempfile
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Literal
 
@@ -137,7 +137,8 @@ def _forbidding_server() -> Iterator[str]:
         with contextlib.closing(Http(config, ())) as http:
             http.call('POST', accounts, None, {'metadata': {'name': 'nobody'}})
             token = http.call('POST', f'{accounts}/nobody/token', None, {'spec': {}})['status']['token']
-        with serving(Relay(config.servers[0], config.ssl_context(), token)) as relay:
+        tls = replace(config, client_cert=None, client_key=None).ssl_context()  # the certificate would decide the user
+        with serving(Relay(config.servers[0], tls, token)) as relay:
             yield relay.url
 
 

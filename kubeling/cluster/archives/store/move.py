@@ -37,8 +37,9 @@ from kubeling.cluster.external_store import shown
 from kubeling.cluster.machines.launch import require_stopped
 from kubeling.cluster.machines.members import new_id
 from kubeling.cluster.machines.roster import Roster
+from kubeling.cluster.plan import advertised_address
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S
-from kubeling.cluster.settings.layout import Layout, host_and_port
+from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.cluster.settings.overrides import override
 
@@ -114,7 +115,7 @@ class StoreMove:
         await self._require_unused(target, self.new)
 
     async def _require_unused(self, storage: Storage, layout: Layout) -> None:
-        own = [host_and_port(layout.address('api', n)) for n in range(1, layout.settings.apis + 1)]
+        own = [advertised_address(layout, n) for n in range(1, layout.settings.apis + 1)]
         await copying.require_unused(storage, shown(layout.settings.storage), own)
 
     def _identity(self) -> str:
