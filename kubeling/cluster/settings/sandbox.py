@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import asyncio
 import functools
 from typing import cast
 
-from kcore.env import Env
 from kcore.ip import IPV6
 from kcore.tasks import BadSetting
 from knode.node.linux import userns
@@ -50,7 +48,7 @@ def why_not_private(sandbox: str, machine_programs: str) -> str:
 def _try_namespaces() -> str:
     from knode.network.netns.trial import private_network_refusal  # noqa: PLC0415 — each component would inherit it
 
-    return asyncio.run(private_network_refusal(Env.real()))
+    return private_network_refusal()
 
 
 def with_file_permissions(given: Overrides) -> Overrides:

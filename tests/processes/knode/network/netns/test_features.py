@@ -13,10 +13,12 @@ from knode.network.netns import nft
 from knode.network.netns.firewall import Firewall
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.node import PrivateNetworkSettings
+from knode.network.netns.trial import private_network_refusal
 from knode.network.proxy.gate import Gate
 from knode.network.proxy.work import Work
 from knode.node.errors import NetworkError
 from knode.node.linux.permits import Permit
+from kubeling.cluster.forks import in_a_fork
 from tests.support.knode.network.netns.echo import HOST, A, Echo
 from tests.support.knode.network.netns.fixtures import IDS
 
@@ -65,3 +67,17 @@ async def test_a_missing_part_without_a_replacement_is_named(networks, name, wit
     with pytest.raises(NetworkError, match=r'^the kernel lacks CONFIG_NFT_NAT$'):
         await private.prepare()
     private.close()
+
+
+@pytest.mark.parametrize(
+    ('lacking', 'said'),
+    [
+        ((), ''),
+        (('socket', 'fib'), ''),
+        (('nat',), 'the kernel lacks CONFIG_NFT_NAT'),
+        (('tproxy',), 'the kernel lacks CONFIG_NFT_TPROXY'),
+    ],
+)
+def test_a_new_cluster_learns_what_the_kernel_lacks_for_private_addresses(without, lacking, said):
+    without(*lacking)
+    assert in_a_fork(private_network_refusal) == said
