@@ -111,7 +111,8 @@ def _load_balancer_for(session: Session, target: Target, service: Obj, own: list
         present = session.http.get(beside.path)
     if present and (controller_of(present) or {}).get('name') != target.name:
         raise CommandError(f'{beside.label} exists, and does not belong to {target.label}')
-    for first in FIRST_PORTS:
+    earlier = [port['port'] for port in spec_of(present).get('ports') or ()][:1] if entries_of(present) else []
+    for first in (*earlier, *FIRST_PORTS):  # a URL that was printed before stays
         numbers = [*range(first, first + len(own))]
         if not any(ports.is_taken(ports.spare_address(), number, 'TCP') for number in numbers):
             break

@@ -150,7 +150,7 @@ class Ports:
         if self._ended or not self._is_shown(frontend):
             if frontend in self._reserved:
                 self._reserved.pop(frontend).close()
-        elif frontend not in self._reserved and len(self._reserved) < self._work.ports_max:
+        elif frontend not in self._reserved and len(self._reserved) < self._work.ports_max // 2:
             with contextlib.suppress(OSError):  # the failure to listen is reported, once there is a backend
                 self._reserved[frontend] = reserve((frontend.ip, frontend.port))
 

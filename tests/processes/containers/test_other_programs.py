@@ -56,6 +56,7 @@ async def test_a_load_balancer_stays_pending_beside_it_and_leaves_it_the_port(pr
         await web(pods, port, type='LoadBalancer')
         [url] = urls(pods, 'web')
         assert get(url).startswith('web ')
+    assert urls(pods, 'web') == [url]
     await pods.client.patch(SERVICES, 'web', {'metadata': {'labels': {'look': 'again'}}}, pods.namespace)
     await caught_up(pods.client)
     service = await pods.client.get(SERVICES, 'web', pods.namespace)
