@@ -58,4 +58,4 @@ def is_foreign(data: Path, env: Env) -> bool:
     if os.geteuid() in users:
         add(data, env)
         return False
-    return not (os.geteuid() == 0 and os.environ.get('SUDO_UID') in map(str, users))
+    return not (os.geteuid() == 0 and os.environ.get('SUDO_UID') in {str(user) for user in users})

@@ -23,7 +23,10 @@ def test_each_release_has_highlights_then_upgrade_steps_then_fixes() -> None:
         if '.dev' in version and not parts:
             continue  # a version that has only begun
         titles = [part.partition('\n')[0] for part in parts]
-        assert titles == ['Highlights', 'Upgrade steps', 'Fixed'], version
+        assert titles in (
+            ['Highlights', 'Upgrade steps', 'Fixed'],
+            ['Highlights', 'Upgrade steps', 'Security', 'Fixed'],
+        ), version
 
 
 def test_each_release_has_its_date() -> None:
