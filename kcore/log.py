@@ -16,6 +16,8 @@ from typing import Literal
 
 import structlog
 
+from kcore.escaping import EscapingStream
+
 Level = Literal['debug', 'info', 'warning', 'error']
 LOG_DESCRIPTOR = ContextVar('DESCRIPTOR', default=2)
 """The descriptor of the running component's log. It is standard error, unless several components share the process."""
@@ -62,8 +64,9 @@ def setup(component: str, *, level: Level = 'info', json: bool | None = None, fi
     final: no other setup follows in this process or its forks, so loggers keep this one, which is faster.
     """
     plain = not sys.stderr.isatty() if json is None else json
+    has_colours = not isinstance(sys.stderr, EscapingStream)
     # With `rich` installed, the default formatter would print local variables, which may hold Secret data.
-    console = structlog.dev.ConsoleRenderer(exception_formatter=structlog.dev.plain_traceback)
+    console = structlog.dev.ConsoleRenderer(colors=has_colours, exception_formatter=structlog.dev.plain_traceback)
     renderer: structlog.types.Processor = structlog.processors.JSONRenderer() if plain else console
     structlog.configure(
         processors=[

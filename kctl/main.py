@@ -15,7 +15,7 @@ from typing import Any
 import click
 
 from kclient.blocking.errors import CommandError, ObjectFailures, Refused, Unreachable, UnsupportedUsage
-from kcore import KUBERNETES, __version__, imports, output
+from kcore import KUBERNETES, __version__, escaping, imports, output
 from kcore.meta.gvk import BadNameError
 from kcore.terminal import Terminal
 from kctl.terminal import adapt_to
@@ -161,6 +161,7 @@ def main(args: Sequence[str] | None = None) -> int:
     if args is not None:
         return _run(list(args), None)
     terminal = Terminal()
+    escaping.escape_output()
     return terminal.exit_code(_run(sys.argv[1:], terminal))
 
 

@@ -14,6 +14,7 @@ from kclient.blocking import jsonpath
 from kclient.blocking.errors import CommandError, UnsupportedUsage
 from kclient.blocking.jsonpath import with_html_escapes
 from kcore import goyaml
+from kcore.escaping import for_terminal, raw
 from kcore.meta.objects import Obj
 from kubeling.files import read_argument_file
 from kubeling.text.columns import Columns
@@ -90,11 +91,6 @@ def cell_text(value: Any) -> str:
         return text
     first_line, *others = re.split('[\f\n\r]', text, maxsplit=1)
     return for_terminal(first_line) + ('...' if others else '')
-
-
-def for_terminal(text: str) -> str:
-    """A text of the cluster, without the characters by which it could rewrite the user's screen."""
-    return text.replace('\x1b', '^[').replace('\r', '\\r')
 
 
 def without_managed_fields(obj: Obj) -> Obj:
@@ -226,7 +222,8 @@ class Format:
     def _print(self, items: Sequence[Obj], *, single: bool, **fields: Any) -> None:
         kept = self._managed or self.name not in ('yaml', 'json')  # a template gets what it asks for
         items = items if kept else [without_managed_fields(item) for item in items]
-        click.echo(self._text(items, items[0] if single else as_list(items) | fields), nl=False, color=True)
+        with raw():
+            click.echo(self._text(items, items[0] if single else as_list(items) | fields), nl=False, color=True)
         self._first = False
 
     def _text(self, items: Sequence[Obj], whole: Obj) -> str:
@@ -245,5 +242,6 @@ class Format:
                 rows = [[title for title, _ in self._columns]] if self._headers and self._first else []
                 for item in items:
                     found = [jsonpath.find(path, item) for _, path in self._columns]
-                    rows.append([','.join(map(as_go_prints, each)) if each else '<none>' for each in found])
+                    texts = (','.join(map(as_go_prints, each)) if each else '<none>' for each in found)
+                    rows.append([for_terminal(text) for text in texts])
                 return ''.join(f'{line}\n' for line in self._widths.format(rows))

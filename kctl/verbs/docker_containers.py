@@ -147,7 +147,7 @@ def execute(words: Sequence[str], *, interactive: bool) -> int:
     if asked.reads_input and not interactive:
         raise CommandError('this command reads standard input, which needs `docker exec -i`')
     if isinstance(asked, node_commands.FileCommand):
-        click.echo(node_commands.apply(asked, node, sys.stdin.read, warn, Env.real()), nl=False)
+        click.echo(node_commands.apply(asked, node, sys.stdin.read, warn, Env.real()).encode(), nl=False)
         return 0
     with closing(Session(GlobalFlags(kubeconfig=str(node.layout.kubeconfig)))) as session:
         [target] = image_nodes.nodes_of(session, [container.name])

@@ -15,6 +15,7 @@ import click
 
 from kclient.blocking.errors import CommandError, Refused
 from kcore.env import Env
+from kcore.escaping import for_terminal
 from kcore.meta.gvk import EVENTS
 from kcore.meta.objects import Obj
 from kcore.meta.times import age, parse_time
@@ -125,7 +126,7 @@ class EventTable:
                 f'{about.get("kind", "")}/{about.get("name", "")}',
                 event.get('message', '').strip(),
             )
-            rows.append([event['metadata']['namespace'], _ages(event, now), *map(printers.for_terminal, texts)])
+            rows.append([event['metadata']['namespace'], _ages(event, now), *map(for_terminal, texts)])
         say('\n'.join(self._columns.format([row[self._first_column :] for row in rows])))
 
 

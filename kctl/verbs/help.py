@@ -9,6 +9,7 @@ import sys
 import click
 
 from kclient.blocking.errors import CommandError
+from kcore.escaping import raw
 from kctl.manual import pages
 
 
@@ -84,7 +85,8 @@ def _show(markdown: str, topic: str, usage: str) -> None:
         return
     columns, lines = shutil.get_terminal_size()
     text = usage + terminal.formatted(markdown, columns)
-    if text.count('\n') < lines:
-        click.echo(text, nl=False)
-    else:
-        click.echo_via_pager(text)
+    with raw():
+        if text.count('\n') < lines:
+            click.echo(text, nl=False)
+        else:
+            click.echo_via_pager(text)

@@ -14,6 +14,7 @@ import click
 from kclient.blocking.errors import CommandError, Refused, Unreachable
 from kclient.blocking.http import Http
 from kcore.env import RealClock
+from kcore.escaping import raw
 from kcore.meta.gvk import checked_segment
 from kcore.meta.objects import Obj
 from kctl.verbs.lib.session import Session, say, warn
@@ -173,7 +174,9 @@ class _Progress:
         if text != self._text and now - self._shown_s >= (TERMINAL_PERIOD_S if self._terminal else LOG_PERIOD_S):
             self._shown_s = now
             self._text = text
-            print(f'{self._title}: {text}', end='\x1b[K\r' if self._terminal else '\n', file=sys.stderr, flush=True)
+            print(f'{self._title}: {text}', end='', file=sys.stderr)
+            with raw():
+                print(end='\x1b[K\r' if self._terminal else '\n', file=sys.stderr, flush=True)
 
     def follow(self, lines: Iterable[bytes]) -> None:
         """Show a node's progress to the end. Raises ImageError if it reports a failure."""
@@ -184,6 +187,7 @@ class _Progress:
                     self.show(message['progress'])
         finally:
             if self._terminal:
-                print('\x1b[K', end='', file=sys.stderr, flush=True)
+                with raw():
+                    print('\x1b[K', end='', file=sys.stderr, flush=True)
         if 'id' not in message:
             raise ImageError(message.get('error', 'the node closed the connection'))

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
 from kcore.env import Clock
+from kcore.escaping import raw
 
 TITLE_CHARS = 160
 LINE_BYTES_MAX = 1 << 16
@@ -101,7 +102,8 @@ class Progress:
 
     def _show(self, line: bytes) -> None:
         self.last_output.append(_visible(line))
-        self.say(f'  | {self.last_output[-1]}')
+        with raw():  # a log, with its colours
+            self.say(f'  | {self.last_output[-1]}')
 
     def _flush(self) -> None:
         if self._rest:

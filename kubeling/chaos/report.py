@@ -14,6 +14,7 @@ from rich import box
 from rich.table import Column, Table
 from rich.text import Text
 
+from kcore.escaping import raw
 from kubeling.chaos.timeline import Timeline
 from kubeling.text import terminal
 
@@ -64,7 +65,8 @@ class Report:
 
     def show(self) -> None:
         if sys.stdout.isatty():
-            terminal.console(sys.stdout).print('', self._facts(), '', self._checks(), '', sep='\n')
+            with raw():
+                terminal.console(sys.stdout).print('', self._facts(), '', self._checks(), '', sep='\n')
         else:
             figures = {**self.work, **self.violations, 'faults': self._faults(), **self.notes}
             for name, figure in figures.items():

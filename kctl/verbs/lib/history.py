@@ -12,6 +12,7 @@ from typing import Any
 import click
 
 from kclient.blocking.errors import CommandError, Refused
+from kcore.escaping import for_terminal
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
 from kctl import printers
@@ -25,7 +26,6 @@ STATUS = click.option('--status', is_flag=True, help='Also show changes of the s
 NO_HISTORY = 'this server keeps no history: the command needs a current Kubeling API server'
 DIFF_LINES_MAX = 2_000
 """The most lines that two texts may have together for a diff by line, which can take quadratic time."""
-_CONTROL = re.compile(r'[\x00-\x08\x0b-\x1f\x7f-\x9f]')
 
 
 def moment(text: str) -> str:
@@ -59,14 +59,11 @@ def ask(session: Session, route: str, params: Mapping[str, Any] | None = None) -
 
 
 def show(answer: Obj, output: str | None, lines: Iterable[str]) -> None:
-    """Print the server's answer as JSON, YAML or the given lines, and warn of gaps in the history.
-
-    Control characters are escaped, because other users wrote much of the text.
-    """
+    """Print the server's answer as JSON, YAML or the given lines, and warn of gaps in the history."""
     if output:
         say((printers.to_json if output == 'json' else printers.to_yaml)(answer).rstrip())
     elif text := '\n'.join(lines).rstrip():
-        say(_CONTROL.sub(lambda match: repr(match[0])[1:-1], text))
+        say(for_terminal(text))
     for gap in answer.get('coverage', {}).get('gaps', ()):
         warn(
             f'Warning: the history has a gap from {local_time(gap["from"])} to {local_time(gap["to"])}: {gap["reason"]}'

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager
 from typing import TypeVar
 
 from kcore.env import Env
+from kcore.escaping import raw
 from kcore.tasks import start_detached, stop
 
 T = TypeVar('T')
@@ -30,8 +31,12 @@ class Progress:
 
     def say(self, text: str) -> None:
         if not self._quiet:
-            start = '\r\033[K' if self._live else ''  # erases the line of a step that is counting
-            print(start + text, file=sys.stderr, flush=True)
+            self._write(f'{text}\n')
+
+    def _write(self, text: str) -> None:
+        with raw():
+            sys.stderr.write('\r\033[K' if self._live else '')  # erases the line of a step that is counting
+        print(text, end='', file=sys.stderr, flush=True)
 
     @asynccontextmanager
     async def step(self, what: str) -> AsyncIterator[None]:
@@ -52,6 +57,5 @@ class Progress:
 
     async def _tick(self, what: str, began: float) -> None:
         while True:
-            sys.stderr.write(f'\r\033[K· {what} … {self._env.clock.monotonic() - began:.1f} s')
-            sys.stderr.flush()
+            self._write(f'· {what} … {self._env.clock.monotonic() - began:.1f} s')
             await asyncio.sleep(REDRAW_S)

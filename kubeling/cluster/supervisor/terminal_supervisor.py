@@ -13,6 +13,7 @@ import psutil
 
 from kcore import imports, log, output
 from kcore.env import Env
+from kcore.escaping import for_terminal
 from kcore.tasks import until_signalled
 from kubeling.cluster.directory import hints, supervisors
 from kubeling.cluster.directory.lock import exclusive_lock
@@ -40,7 +41,7 @@ def greet(layout: Layout, machine: int) -> None:
 
 def say(env: Env, sentence: str) -> None:
     """Print a line with the time of day, by which the lines of the three terminals can be compared."""
-    print(f'{env.clock.wall().astimezone():%H:%M:%S}  {sentence}', flush=True)
+    print(f'{env.clock.wall().astimezone():%H:%M:%S}  {for_terminal(sentence)}', flush=True)
 
 
 def report(env: Env, what: str, component: str, detail: str) -> None:

@@ -6,6 +6,7 @@ import os
 import shutil
 from typing import TextIO
 
+from kcore.escaping import raw
 from kcore.meta.times import human_duration
 from kubeling.finder.report.printable import printable
 from kubeling.finder.results import Progress, Severity
@@ -53,5 +54,7 @@ class Display:
         self._write('\n' if self._announced or self._logged else '')
 
     def _write(self, text: str) -> None:
-        self._stream.write(_ERASE_LINE + text if self._is_terminal else text)
+        with raw():
+            self._stream.write(_ERASE_LINE if self._is_terminal else '')
+        self._stream.write(text)
         self._stream.flush()

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from kcore.env import Env
+from kcore.escaping import for_terminal
 from kcore.meta.objects import Obj
 from kcore.meta.times import age, parse_time
 
@@ -50,7 +51,7 @@ class Page:
 
     def line(self, text: str, level: int = 0) -> None:
         """Add an indented line. `text` may hold tabs between cells."""
-        self._lines.append('  ' * level + text)
+        self._lines.append('  ' * level + for_terminal(text))  # here, so that the columns line up
 
     def field(self, name: str, value: Any, level: int = 0) -> None:
         self.line(f'{name}:\t{value}', level)

@@ -28,7 +28,7 @@ def test_the_verbs_show_past_states_changes_and_authors(space, monkeypatch):
     ]
     assert 'older changes' in space('history', 'cm/old', '--limit', '2').err
     lines = space('diff', '--from', then).out.splitlines()
-    assert {r'  ~ data.mode: slow → fast\x1b[2J', '      -b', '      +c'} < set(lines)
+    assert {'  ~ data.mode: slow → fast^[[2J', '      -b', '      +c'} < set(lines)
     assert space('diff', 'cm/old', '--from', then).out == 'configmap/old deleted, by kubernetes-admin (kctl delete)\n'
     assert 'Warning: the history begins at' in space('diff', '--from', '1d').err
     assert re.search(r'Who deleted it\?\n.*\n.* by kubernetes-admin \(kctl delete\)', space('why', 'cm/old').out)

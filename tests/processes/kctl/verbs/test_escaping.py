@@ -1,0 +1,50 @@
+"""Text that others wrote cannot rewrite the screen, unless the user asks for a raw format."""
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+HOSTILE = 'a\x1b[2J\r\x07\x9bz'
+SHOWN = r'a^[[2J\r\u0007\u009bz'
+
+
+@pytest.fixture
+def program(space):
+    """Run `kctl` as a process beside a hostile ConfigMap and its Event, and return all that it prints."""
+    about = {'apiVersion': 'v1', 'kind': 'ConfigMap'}
+    made = {'metadata': {'name': 'c', 'annotations': {'note': HOSTILE}}, 'data': {'k': HOSTILE}}
+    meta = json.loads(space('create', '-f', '-', '-o', 'json', stdin=json.dumps(about | made)).out)['metadata']
+    involved = about | {'name': 'c', 'namespace': meta['namespace'], 'uid': meta['uid']}
+    event = {'apiVersion': 'v1', 'kind': 'Event', 'metadata': {'name': 'e'}, 'type': 'Warning', 'reason': 'Odd'}
+    said = {'message': HOSTILE, 'involvedObject': involved}
+    assert space('create', '-f', '-', stdin=json.dumps(event | said)).code == 0
+
+    def run(*words):
+        line = [sys.executable, '-m', 'kctl', '-n', meta['namespace'], *words]
+        return subprocess.run(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False).stdout.decode()
+
+    return run
+
+
+@pytest.mark.parametrize(
+    'words',
+    [
+        ('describe', 'cm/c'),
+        ('events',),
+        ('get', 'cm/c', '-o', 'custom-columns=K:.data.k'),
+        ('why', 'cm/c'),
+        ('label', 'cm/c', f'k={HOSTILE}'),
+    ],
+    ids=['describe', 'events', 'columns', 'why', 'error'],
+)
+def test_formatted_text_is_escaped(program, words):
+    printed = program(*words)
+    assert printed.replace('\n', '').isprintable()
+    assert SHOWN in printed
+
+
+def test_raw_formats_stay_raw(program):
+    assert program('get', 'cm/c', '-o', 'jsonpath={.data.k}') == HOSTILE
+    assert json.loads(program('get', 'cm/c', '-o', 'json'))['data'] == {'k': HOSTILE}
