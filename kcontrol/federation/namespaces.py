@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kcontrol.federation.model import Ref
-from kcore.contracts.programs import ENFORCE_LABEL, enforced_level
+from kcore.contracts.programs import ENFORCE_LABEL, labelled_level
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, labels_of, name_of
 
@@ -20,7 +20,7 @@ def portable(namespace: Obj) -> Obj:
 
 def _level(namespace: Obj) -> int:
     """The strictness of a namespace's Pod Security level. As in admission, an unknown level is the strictest."""
-    level = enforced_level(namespace)
+    level = labelled_level(namespace)
     return LEVELS.index(level if level in LEVELS else LEVELS[-1])
 
 

@@ -19,10 +19,15 @@ HELLO = 'py://knode.images.hello:main'
 POD_NETWORK_ANNOTATION = 'kubeling.dev/network'
 """Annotation by which a pod overrides the node's `--pod-network`."""
 ENFORCE_LABEL = 'pod-security.kubernetes.io/enforce'
+POD_SECURITY_HEADER = 'Kubeling-Pod-Security'
+"""In the answer to a GET of a Namespace: the level that it enforces, then each exempt runtime class, after a blank.
+
+Only a server with a PodSecurityConfiguration sends it. Otherwise the label decides.
+"""
 
 
-def enforced_level(namespace: Obj) -> str:
-    """The Pod Security level that a namespace enforces."""
+def labelled_level(namespace: Obj) -> str:
+    """The Pod Security level that a namespace's label names."""
     return labels_of(namespace).get(ENFORCE_LABEL) or 'privileged'
 
 

@@ -1,8 +1,8 @@
 """Enforces the parts of `--machine-programs refuse` and of Pod Security levels that the API server cannot check.
 
 The API server judges a pod's spec. But the node decides whether an image becomes a stand-in, and whether a container
-shares the machine's network or processes for lack of namespaces. It reads the level from the pod's namespace, which a
-tenant cannot change, before each start of a container. Without the API it uses the level that it read last. While it
+shares the machine's network or processes for lack of namespaces. It asks the API server for the level of the pod's
+namespace before each start of a container. Without the API it uses the level that it read last. While it
 knows none, a container that needs the level `privileged` waits.
 """
 
@@ -17,8 +17,7 @@ import structlog
 from yarl import URL
 
 from kclient.errors import ClientError
-from kcore.contracts.programs import ENFORCE_LABEL, enforced_level, is_machine_program, is_stand_in, needs_machine
-from kcore.meta.gvk import NAMESPACES
+from kcore.contracts.programs import ENFORCE_LABEL, is_machine_program, is_stand_in, needs_machine
 from kcore.meta.objects import Obj
 from knode.images.catalogue import Image
 from knode.images.confined import confine_stand_in, visible_machine_paths
@@ -58,11 +57,10 @@ class Confinement:
         """The Pod Security level that the pod's namespace enforces; empty if it cannot be read from the API."""
         try:
             async with asyncio.timeout(RESTART_PATIENCE_S if self._state.handle else None):
-                found = await self._host.objects.read(NAMESPACES, self._state.pod['metadata']['namespace'], '')
+                return await self._host.objects.pod_security_level(self._state.pod)
         except (ClientError, TimeoutError) as e:
             log.warning('namespace not read', err=f'{type(e).__name__}: {e}')
             return ''
-        return '' if found is None else enforced_level(found)
 
     @property
     def _programs_refused(self) -> bool:

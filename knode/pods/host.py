@@ -74,6 +74,9 @@ class Objects(Protocol):
     async def read(self, resource: Resource, name: str, namespace: str) -> Obj | None:
         """Read an object; None if it does not exist. Raises kclient errors if the API cannot tell."""
 
+    async def pod_security_level(self, pod: Obj) -> str:
+        """The level that the API server enforces for a pod. Raises kclient errors."""
+
     async def select(self, resource: Resource, fields: str, labels: str) -> list[Obj]:
         """List the objects that match a field selector and a label selector. Raises kclient errors."""
 

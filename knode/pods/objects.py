@@ -6,12 +6,15 @@ import math
 from collections.abc import Iterable
 from urllib.parse import urlsplit
 
-from kclient.api import Client
+import orjson
+
+from kclient.api import Client, expect_success
 from kclient.errors import NotFound
 from kclient.informer import Informer, by_namespace
 from kcore.contracts import leniency
+from kcore.contracts.programs import POD_SECURITY_HEADER, labelled_level
 from kcore.meta.gvk import CONFIGMAPS, SERVICEACCOUNTS, SERVICES, Resource
-from kcore.meta.objects import Obj, key_of
+from kcore.meta.objects import Obj, key_of, namespace_of, spec_of
 from kcore.meta.times import parse_time
 from knode.pods.watches import ObjectWatches, OnChange, Ref
 
@@ -54,6 +57,14 @@ class ApiObjects:
         if found is not None:
             self._roots[ref] = found
         return found
+
+    async def pod_security_level(self, pod: Obj) -> str:
+        response = await self._client.request('GET', f'/api/v1/namespaces/{namespace_of(pod)}')
+        await expect_success(response)
+        if POD_SECURITY_HEADER not in response.headers:
+            return labelled_level(orjson.loads(await response.read()))
+        level, *exempt = response.headers[POD_SECURITY_HEADER].split()
+        return 'privileged' if spec_of(pod).get('runtimeClassName') in exempt else level
 
     async def select(self, resource: Resource, fields: str, labels: str) -> list[Obj]:
         return (await self._client.list(resource, field_selector=fields, label_selector=labels)).items

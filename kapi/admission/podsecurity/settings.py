@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from kapi.admission.podsecurity.checks import LEVELS, Level, version_of
 from kcore import gostruct
 from kcore.meta import names
-from kcore.meta.objects import Obj, spec_of
+from kcore.meta.objects import Obj, labels_of, name_of, spec_of
 
 PREFIX = 'pod-security.kubernetes.io/'
 MODES = ('enforce', 'audit', 'warn')
@@ -62,6 +62,11 @@ class PodSecuritySettings:
     def exempts(self, template: Obj) -> bool:
         """Whether a pod, or a template of pods, has an exempt runtime class."""
         return spec_of(template).get('runtimeClassName') in self.exemptions.runtime_classes
+
+    def enforced_level(self, namespace: Obj) -> Level:
+        if name_of(namespace) in self.exemptions.namespaces:
+            return 'privileged'
+        return self._standard(labels_of(namespace), 'enforce').level
 
     def policy(self, labels: Obj) -> NamespacePolicy:
         """The policy of a namespace. Without a label for `warn`, that mode follows a stricter label for `enforce`."""

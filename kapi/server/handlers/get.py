@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from kapi.errors import BadRequest
 from kapi.registry.kind import Kind
 from kapi.registry.listing import await_fresh_cache, list_objects
@@ -11,6 +13,8 @@ from kapi.server.faults import in_the_past
 from kapi.server.handlers.kubectl import read_options
 from kapi.server.lists import list_reply
 from kapi.server.respond import entry_reply
+from kcore.contracts.programs import POD_SECURITY_HEADER
+from kcore.meta.gvk import NAMESPACES
 
 
 def namespace_of(ctx: Context, kind: Kind) -> str:
@@ -27,7 +31,12 @@ async def get(ctx: Context, kind: Kind) -> Reply:
     entry = await ctx.server.registry.get(
         kind, namespace_of(ctx, kind), ctx.info.name, any_version=bool(version), is_cache_fresh=ctx.is_cache_fresh
     )
-    return entry_reply(ctx, kind, entry)
+    reply = entry_reply(ctx, kind, entry)
+    settings = ctx.server.pod_security
+    if settings.kind and kind.resource == NAMESPACES:
+        words = settings.enforced_level(entry.glance()), *settings.exemptions.runtime_classes
+        return replace(reply, headers={**reply.headers, POD_SECURITY_HEADER: ' '.join(words)})
+    return reply
 
 
 async def list_(ctx: Context, kind: Kind) -> Reply:

@@ -35,7 +35,6 @@ from kapi.server.links import PAGE_BYTES_MAX, Links
 from kapi.server.podnetwork import DirectNetwork, MachineNetwork, PodNetwork
 from kapi.server.relay import end_to_end, forwarded, pass_back
 from kapi.server.websockets import offered
-from kcore.contracts.programs import enforced_level
 from kcore.contracts.simulation import is_simulated_address
 from kcore.env.net import Network
 from kcore.features import ungated
@@ -99,7 +98,8 @@ async def _get(ctx: Context, plural: str, namespace: str, name: str) -> Obj:
 
 
 async def _is_confined(ctx: Context) -> bool:
-    return enforced_level(await _get(ctx, 'namespaces', '', ctx.info.namespace)) != 'privileged'
+    namespace = await _get(ctx, 'namespaces', '', ctx.info.namespace)
+    return ctx.server.pod_security.enforced_level(namespace) != 'privileged'
 
 
 async def _network_of(ctx: Context, pod: Obj, scheme: str) -> Network:

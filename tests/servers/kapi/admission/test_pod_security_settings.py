@@ -5,7 +5,10 @@ import json
 import pytest
 
 from kapi.admission.configuration import load_settings
+from kclient.api import Client
+from kclient.kubeconfig import ClientConfig
 from kcore.tasks import BadSetting
+from knode.pods.objects import ApiObjects
 
 NAMESPACES = '/api/v1/namespaces'
 ENFORCE = 'pod-security.kubernetes.io/enforce'
@@ -48,6 +51,27 @@ async def test_defaults_hold_unless_a_label_or_an_exemption_overrides_them(serve
             assert (exempt.status, exempt.headers.get('Warning')) == (201, None)
         labelled = await api.patch(f'{NAMESPACES}/kube-system', {'metadata': {'labels': {ENFORCE: 'restricted'}}})
         assert 'the policy (enforce=restricted:latest) will be ignored' in labelled.headers['Warning']
+
+
+@pytest.mark.parametrize('has_settings', [True, False])
+async def test_a_node_learns_the_level_that_the_server_enforces(serve, authority, env, tmp_path, has_settings):
+    exemptions = {'namespaces': ['exempt'], 'runtimeClasses': ['kata']}
+    file = configured(tmp_path, defaults={'enforce': 'baseline'}, exemptions=exemptions)
+    async with serve(admission_control_config_file=file if has_settings else None) as world:
+        api = await world.user('admin', 'system:masters')
+        for name, level in {'exempt': 'restricted', 'free': 'privileged', 'strict': 'restricted'}.items():
+            await api.post(NAMESPACES, {'metadata': {'name': name, 'labels': {ENFORCE: level}}})
+        cert, key = authority.issue('node', 'system:node:n', 'system:nodes')
+        pems = {'ca_data': authority.file, 'client_cert': cert, 'client_key': key}
+        config = ClientConfig((world.base,), **{name: path.read_bytes() for name, path in pems.items()})
+        async with Client(config, env, user_agent='test') as client:
+            pods = [{'metadata': {'namespace': name}, 'spec': {}} for name in ('default', 'exempt', 'free', 'strict')]
+            pods.append({'metadata': {'namespace': 'strict'}, 'spec': {'runtimeClassName': 'kata'}})
+            levels = [await ApiObjects(client).pod_security_level(pod) for pod in pods]
+    by_labels = ['privileged', 'restricted', 'privileged', 'restricted', 'restricted']
+    assert levels == (
+        ['baseline', 'privileged', 'privileged', 'restricted', 'privileged'] if has_settings else by_labels
+    )
 
 
 @pytest.mark.parametrize(

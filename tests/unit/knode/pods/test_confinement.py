@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from kclient.errors import ClientError
-from kcore.contracts.programs import ENFORCE_LABEL, HELLO
+from kcore.contracts.programs import HELLO
 from knode.images.catalogue import program, stand_in
 from knode.images.registry.hosted import Hosted
 from knode.images.registry.hosts import Hosts
@@ -42,7 +42,7 @@ def node(env, tmp_path):
         async def read(*_):
             if level is None:
                 raise ClientError('no server answers')
-            return {'metadata': {'labels': {ENFORCE_LABEL: level} if level else {}}}
+            return level or 'privileged'
 
         driver = SimpleNamespace(capabilities=can)
         hosts = Hosts(insecure=frozenset({'localhost:5000'}))
@@ -50,7 +50,7 @@ def node(env, tmp_path):
         host = SimpleNamespace(
             env=env,
             default_driver=SimpleNamespace(capabilities=more.get('default', can)),
-            objects=SimpleNamespace(read=read),
+            objects=SimpleNamespace(pod_security_level=read),
             machine_programs=programs,
             stand_in_files=more.get('files', 'machine'),
             stand_in_writes=more.get('writes', 'layer'),
