@@ -28,7 +28,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: monitoring-grafana}
 rules:
-  - {verbs: [get], apiGroups: [''], resources: [pods/log]}
+  - {verbs: [get], apiGroups: [''], resources: [pods/log, pods/history]}  # the second for deleted pods
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

@@ -106,7 +106,7 @@ class Change:
         newest: Obj = max(reversed(entries), key=lambda e: e.get('time') or '', default={})
         return author_of(self.record, newest.get('manager', ''))
 
-    def summary(self) -> str:
+    def _summary(self, shown: list[Obj]) -> str:
         match self.record.type:
             case 'created' | 'deleted':
                 return self.record.type
@@ -120,22 +120,19 @@ class Change:
             case 'observed' if not self.fields:  # a move of the store gives every object a new resourceVersion
                 return 'stored again without a change'
             case 'observed':
-                return f'changed during a gap: {fields.summarise_change(self.fields)}'
-        return (
-            'deletion requested'
-            if self.requests_deletion
-            else fields.summarise_change(self.fields) or 'no visible change'
-        )
+                return f'changed during a gap: {fields.summarise_change(shown)}'
+        return 'deletion requested' if self.requests_deletion else fields.summarise_change(shown) or 'no visible change'
 
-    def json(self) -> Obj:
+    def json(self, *, with_values: bool) -> Obj:
+        shown = self.fields if with_values else [*map(fields.masked, self.fields)]
         return {
             'time': time_text(self.record.at),
             'type': self.record.type,
             'object': self.ref.json(),
             'resourceVersion': str(self.record.rv),
             'author': self.author(),
-            'summary': self.summary(),
-            'fields': self.fields,
+            'summary': self._summary(shown),
+            'fields': shown,
             'statusOnly': self.status_only,
         }
 

@@ -33,10 +33,11 @@ def changed_fields(old: Obj, new: Obj, *, secret: bool = False) -> list[Obj]:
     Each has a `path`, and `old` unless it was added, and `new` unless it was removed.
     """
     found = sorted(_differences(old, new), key=lambda f: (is_status(f), f['path'].startswith('metadata')))
-    for field in found if secret else ():
-        if field['path'].startswith(_SECRET_PARTS):
-            field.update({side: MASK for side in ('old', 'new') if side in field})
-    return found
+    return [masked(field) if secret and field['path'].startswith(_SECRET_PARTS) else field for field in found]
+
+
+def masked(field: Obj) -> Obj:
+    return field | {side: MASK for side in ('old', 'new') if side in field}
 
 
 def is_status(field: Obj) -> bool:

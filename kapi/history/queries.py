@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from itertools import islice
 
@@ -9,8 +10,8 @@ import orjson
 
 from kapi.errors import NotFound
 from kapi.history.changes import Change, Ref
-from kapi.history.fields import is_status
-from kapi.history.reader import SEARCH_VERSIONS_MAX, Reader
+from kapi.history.fields import is_status, masked
+from kapi.history.reader import PAST, SEARCH_VERSIONS_MAX, Reader
 from kapi.history.records import LEASE_PREFIX, MILESTONE, Record, time_text
 from kapi.storage.cache import REGISTRY
 from kapi.storage.scans import ENTRY_ROWS, ROW_BYTES
@@ -27,6 +28,7 @@ MILESTONES_MAX = 50_000
 async def history(reader: Reader, ref: Ref, *, since: int, before: int, limit: int, status: bool, objects: bool) -> Obj:
     """The changes of one object below revision `before`, newest first. Raises NotFound."""
     earliest = await reader.earliest(ref)
+    with_values = await reader.allowed(ref, PAST)
 
     def query() -> Obj:
         found: list[Obj] = []
@@ -36,7 +38,7 @@ async def history(reader: Reader, ref: Ref, *, since: int, before: int, limit: i
             if change.record.at < since:
                 break
             if change.record.rv < before and (status or not change.status_only):
-                item = change.json() | ({'content': change.new} if objects else {})
+                item = change.json(with_values=with_values) | ({'content': change.new} if objects else {})
                 size += max(len(orjson.dumps(item)), len(change.record.value))  # the latter bounds the decoding
                 if len(found) == limit or (found and size > ANSWER_BYTES_MAX):
                     return {'changes': found, 'more': True}
@@ -53,6 +55,7 @@ async def diff(reader: Reader, refs: Sequence[Ref], start: int, end: int, *, sta
     """The net difference between two times. Raises Expired."""
     before = await reader.state(refs, start)
     after = await reader.state(refs, end)
+    in_full = {ref for ref in refs if await reader.allowed(ref, PAST)}
 
     def query() -> Obj:
         items: list[Obj] = []
@@ -65,6 +68,8 @@ async def diff(reader: Reader, refs: Sequence[Ref], start: int, end: int, *, sta
                 continue
             item = _difference(reader, ref, old, new, status=status)
             if item:
+                if in_full.isdisjoint((ref, ref._replace(name=''), Ref(ref.resource))):
+                    item['fields'] = [*map(masked, item['fields'])]
                 size += len(orjson.dumps(item))
                 if len(items) == DIFF_ITEMS_MAX or (items and size > ANSWER_BYTES_MAX):
                     return {'items': items, 'more': True}
@@ -122,7 +127,10 @@ async def timeline(reader: Reader, namespace: str, since: int, until: int, limit
             continue
         concerns = not namespace or ref.namespace in {namespace, ''} or key.startswith(f'{LEASE_PREFIX}kube-system/')
         if concerns and record.at >= await reader.earliest(ref):
-            items.append({'time': time_text(record.at), 'object': ref.json(), **orjson.loads(record.value)})
+            item = {'time': time_text(record.at), 'object': ref.json(), **orjson.loads(record.value)}
+            if not await reader.allowed(ref._replace(name=''), PAST):
+                item['message'] = re.sub(r'\B(?=[A-Z])', ' ', item['reason']).capitalize()
+            items.append(item)
             if len(items) > limit:
                 break
     return {

@@ -21,6 +21,8 @@ from kcore.meta.times import human_duration
 SEARCH_VERSIONS_MAX = 5_000
 """The most versions of an object that `last_change` searches."""
 REMARKS_MAX = 200
+PAST = 'history'
+"""The subresource whose permission shows earlier values, which may have been removed on purpose."""
 
 
 class Reader:
@@ -73,11 +75,11 @@ class Reader:
             self._decisions[ref, subresource] = decision.verdict == 'allow'
         return self._decisions[ref, subresource]
 
-    async def may(self, ref: Ref) -> bool:
+    async def may(self, ref: Ref, subresource: str = '') -> bool:
         """Whether the user may read `ref`, as `allowed` decides. A refusal is added to `denied`."""
-        allowed = await self.allowed(ref)
+        allowed = await self.allowed(ref, subresource)
         if not allowed:
-            self.denied[f'{"get" if ref.name else "list"} {ref.resource.qualified}'] = None
+            self.denied[f'{"get" if ref.name else "list"} {ref.resource.qualified}/{subresource}'.rstrip('/')] = None
         return allowed
 
     async def require(self, ref: Ref, subresource: str = '') -> None:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 
 from kapi.history.changes import Change, Ref
 from kapi.history.milestones import eviction_of
-from kapi.history.reader import Reader
+from kapi.history.reader import PAST, Reader
 from kapi.storage.cache import REGISTRY
 from kapi.why.findings import counted
 from kcore.meta.gvk import NODES, PODS
@@ -102,15 +102,19 @@ async def deletion_chain(reader: Reader, ref: Ref) -> list[Obj]:
 
 
 async def _steps(reader: Reader, change: Change) -> list[Obj]:
-    steps = [change.json()]
+    steps = [await _step(reader, change)]
     while len(steps) < STEPS_MAX:
         stated = bool(change.cause.object)
         causes = await (_stated if stated else _inferred)(reader, change)
         if not causes:
             break
-        steps += (cause.json() | ({} if stated else {'inferred': True}) for cause in causes)
+        steps += [await _step(reader, cause) | ({} if stated else {'inferred': True}) for cause in causes]
         change = causes[-1]
     return steps
+
+
+async def _step(reader: Reader, change: Change) -> Obj:
+    return change.json(with_values=not change.fields or await reader.may(change.ref, PAST))
 
 
 async def _before(reader: Reader, ref: Ref | None, effect: Change, wanted: Wanted) -> Change | None:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 from kapi.errors import NotFound, Unavailable
 from kapi.history.changes import Change, Ref
+from kapi.history.reader import PAST
 from kapi.history.records import FOREVER, TOO_LARGE, micros, time_text
 from kapi.why import claims, devices, generic, infrastructure, pods, refusals, routes, services, workloads
 from kapi.why.chains import chains, deletion_chain
@@ -95,10 +96,9 @@ async def _absent(reader: Inquiry, ref: Ref, last: Change | None) -> Findings:
     async for finding in refusals.recent(reader, ref, None):
         yield finding
     if last is not None:
-        if ref.resource == PODS:
-            evicted = pods.eviction(ref, last.new)
-            if evicted:
-                yield evicted
+        evicted = pods.eviction(ref, last.new) if ref.resource == PODS else None
+        if evicted and await reader.may(ref, PAST):
+            yield evicted
         dated = last.record.type == 'deleted' and last.record.note
         message = f'The {ref.resource.kind} was deleted {ago(reader, time_text(last.record.at) if dated else None)}.'
         yield Finding(ref, 'Deleted', message, (), [f'`kctl history {ref.args}` shows its past.'], 'info')

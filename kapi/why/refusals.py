@@ -8,7 +8,7 @@ from dataclasses import replace
 import orjson
 
 from kapi.history.changes import Ref, author_of, note_of
-from kapi.history.reader import Reader
+from kapi.history.reader import PAST, Reader
 from kapi.history.records import SECOND, Record, time_text
 from kapi.why.findings import Finding, Findings, ago
 from kapi.why.infrastructure import budgets_of
@@ -93,7 +93,8 @@ async def recent(reader: Reader, ref: Ref, obj: Obj | None) -> Findings:
             continue
         more = [cause['message'] for cause in status['causes'] if cause['message'] not in status['message']]
         harmless = obj is not None and finding.reason == 'Invalid'
-        yield replace(finding, details=[*finding.details, *more], severity='info' if harmless else 'problem')
+        details = [*finding.details, *more] if await reader.may(ref, PAST) else []  # a message may quote the object
+        yield replace(finding, details=details, severity='info' if harmless else 'problem')
         if obj is not None and finding.reason == 'EvictionRefused':
             async for budget in budgets_of(reader, obj):
                 yield budget

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Literal, TypedDict
+from typing import Literal, NotRequired, TypedDict
 
 SECOND = 1_000_000_000
 """One second in nanoseconds, the unit of all times and durations."""
@@ -43,6 +43,8 @@ class Grant(TypedDict):
     since: int
     pods: list[str] | None
     """The names of the pods whose logs may be read; None for all."""
+    starts: NotRequired[dict[str, int]]
+    """If present, deleted pods are left out. The node fills in when each of its pods began, by name."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,6 +24,11 @@ system:kubeling:history:
   subjects: ['Group/system:authenticated']
   rules:
     - {verbs: [get], nonResourceURLs: [/kubeling/diff, /kubeling/history/*, /kubeling/timeline, /kubeling/why/*]}
+# Earlier contents of objects, and the logs of deleted pods.
+system:kubeling:aggregate-to-admin:
+  aggregateTo: [admin]
+  rules:
+    - {verbs: [get, list], apiGroups: ['*'], resources: ['*/history']}
 # These routes convert between YAML and JSON for the dashboard, and touch no stored object.
 system:kubeling:yaml:
   subjects: ['Group/system:authenticated']

@@ -13,7 +13,7 @@ from kapi import requestinfo
 from kapi.errors import BadRequest, Expired, MethodNotAllowed, NotFound, UnknownPath
 from kapi.history import queries
 from kapi.history.changes import Ref
-from kapi.history.reader import Reader
+from kapi.history.reader import PAST, Reader
 from kapi.history.records import FOREVER, LEASE_PREFIX, SECOND, TOO_LARGE, UNRECORDED, micros, moment_of, time_text
 from kapi.registry.alias import stored_kind
 from kapi.registry.catalog import key_prefix
@@ -24,7 +24,6 @@ from kapi.registry.selection import compile_selection
 from kapi.server.context import Context, Reply
 from kapi.server.lists import in_chunks, list_reply
 from kapi.server.respond import entry_reply
-from kapi.storage.encryption import ENCRYPTED_PREFIXES
 from kapi.storage.entries import CacheEntry
 from kapi.storage.scans import map_entries
 from kcore.meta.gvk import NODES, Resource
@@ -131,18 +130,14 @@ def _with_status(ctx: Context) -> bool:
     return 'status' not in ctx.info.query or query_flag(ctx.info.query, 'status')
 
 
-async def _may_see_content(reader: Reader, ref: Ref) -> None:
-    """Require the right to `history` for a Secret's old values, which may have been removed on purpose."""
-    if ref.key.startswith(ENCRYPTED_PREFIXES):
-        await reader.require(ref, 'history')
-
-
 async def _history(ctx: Context, path: str) -> Obj:
     reader = _reader(ctx)
     ref = await _object(ctx, reader, path)
     objects = query_flag(ctx.info.query, 'objects')
     if objects:
-        await _may_see_content(reader, ref)
+        await reader.require(ref, PAST)
+    elif not await reader.allowed(ref, PAST):
+        ctx.warnings.append(f'the values are hidden, because you may not get {ref.resource.qualified}/{PAST}')
     await reader.history.settle()
     return await queries.history(
         reader,
@@ -251,7 +246,7 @@ async def as_of(ctx: Context, kind: Kind) -> Reply:
     ref = Ref(_recorded(reader, kind), info.namespace if kind.resource.namespaced else '', info.name)
     at = _time(ctx, reader, 'asOf')
     matches = compile_selection(kind, list_options(info.query)).matches
-    await _may_see_content(reader, ref)
+    await reader.require(ref, PAST)
     await reader.history.settle()
     entries = await _past_entries(ctx, reader, ref, at)
     ctx.as_of = moment_of(at)

@@ -1,4 +1,7 @@
-"""Which stored logs a user may read: those of the pods whose `pods/log` the user may get now."""
+"""Which stored logs a user may read: those of the pods whose `pods/log` the user may get now.
+
+The lines of deleted pods also need `pods/history`.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +40,9 @@ async def grants(ctx: Context, queries: Sequence[LogQuery]) -> dict[str, Grant] 
     A grant starts when its namespace was created: an earlier namespace of that name may have had other users.
     """
     everywhere = AccessRequest(ctx.user, 'get', '', 'v1', 'pods', 'log')
-    if await _allowed(ctx, everywhere):
+    reads_all = await _allowed(ctx, everywhere)
+    past = everywhere._replace(subresource='history')
+    if reads_all and await _allowed(ctx, past):
         return None
     named = [query.exact('namespace') for query in queries]
     found: dict[str, Grant] = {}
@@ -45,11 +50,15 @@ async def grants(ctx: Context, queries: Sequence[LogQuery]) -> dict[str, Grant] 
     for entry in list(ctx.server.cache.resource(NAMESPACES).entries.values()):
         await pacer.spend(NAMESPACE_ROWS)
         meta = entry.obj['metadata']
-        if meta['name'] in named or '' in named:
-            pods = await _pods(ctx, everywhere._replace(namespace=meta['name']))
-            if pods != []:
-                found[meta['name']] = Grant(since=nanoseconds(parse_time(meta['creationTimestamp'])), pods=pods)
-    for namespace in named:
+        name = meta['name']
+        if name not in named and '' not in named:
+            continue
+        pods = None if reads_all else await _pods(ctx, everywhere._replace(namespace=name))
+        if pods != []:
+            found[name] = Grant(since=nanoseconds(parse_time(meta['creationTimestamp'])), pods=pods)
+            if not await _allowed(ctx, past._replace(namespace=name)):
+                found[name]['starts'] = {}
+    for namespace in () if reads_all else named:
         if not found or (namespace and namespace not in found):
             raise forbidden(everywhere._replace(namespace=namespace))
     return found

@@ -18,6 +18,7 @@ import structlog
 from kcore.env import Env
 from kcore.logql.model import Labels, pod_label_name
 from kcore.meta.objects import Obj
+from knode.logs.store.living import LivingPods
 from knode.logs.store.settings import DATABASE, Metrics, Retention
 from knode.logs.store.source import Source
 from knode.logs.store.threads import to_the_end
@@ -45,6 +46,7 @@ class LogCollector:
     ) -> None:
         self.retention = retention
         self.metrics = metrics
+        self.living = LivingPods(env)
         self._env = env
         self._warn = warn
         self._directory = data_dir / 'logstore'
@@ -71,6 +73,7 @@ class LogCollector:
             self.warn('LogStoreFailed', f'The log of a container is not collected: {e}')
             return
         self._sources.setdefault(path.parent, {})[path] = source
+        self.living.add(path.parents[2], pod(), source.first_line)
         if not self._alarms.arm(path.parent) or not source.empty:
             self._mark([source])
 

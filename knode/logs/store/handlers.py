@@ -115,6 +115,8 @@ class SearchHandlers:
             return {}
         from knode.logs.store.search import Searcher  # noqa: PLC0415 — most agents are never searched
 
+        if search.grants:
+            search = replace(search, grants=self._collector.living.fill_in(search.grants))
         cancelled = threading.Event()
 
         def check() -> None:

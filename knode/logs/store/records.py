@@ -79,6 +79,10 @@ def _joined(parts: Lines, partials: list[bool]) -> tuple[Lines, bool]:
     return lines, continues
 
 
+def is_stamp(text: bytes) -> bool:
+    return text.translate(_SHAPE) == _HEAD[:STAMP_BYTES]
+
+
 def time_of(stamp: bytes) -> int:
     return _minute(stamp[:16]) + int(stamp[17:19] + stamp[20:])
 

@@ -80,7 +80,8 @@ class Scan:
         grant = self._grants.get(labels['namespace'])
         if grant is None or (grant['pods'] is not None and labels['pod'] not in grant['pods']):
             return TIME_MAX
-        return max(self.start, grant['since'])
+        began = grant['starts'].get(labels['pod'], TIME_MAX) if 'starts' in grant else 0
+        return max(self.start, grant['since'], began)
 
     def _candidates(self, span: Span) -> list[tuple[bytes, bytes]]:
         """Stamp and text of the lines that may pass."""

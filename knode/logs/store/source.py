@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from kcore.logql.model import Labels
 from knode.logs.live.files import OpenFile, create, open_first
-from knode.logs.store.records import STAMP_BYTES, Lines, parse
+from knode.logs.store.records import STAMP_BYTES, Lines, is_stamp, parse, time_of
 from knode.runtime.shim.logs import BACKLOG_FILES_MAX, FILES_MAX, drop_backlog, rotated_name
 
 READ_BYTES = 512 << 10
@@ -50,6 +50,9 @@ class Source:
         if oldest is None:
             create(path)
         self._file = oldest or OpenFile(path)
+        first = _identity(self._file)
+        self.first_line = time_of(first) if is_stamp(first) else None
+        """The time of the oldest line that the log had when it was opened."""
         self._resumed = False
         self._gap_before = b''
         self.behind = False

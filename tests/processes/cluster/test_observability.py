@@ -31,13 +31,17 @@ WEB = '{app="web"}'
 LABELS = {'app': 'web', 'container': 'main', 'namespace': 'default', 'node': 'node-1', 'pod': 'web-1'}
 READERS = """
 {apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: one},
- rules: [{verbs: [get], apiGroups: [''], resources: [pods/log], resourceNames: [web-1]}]}
+ rules: [{verbs: [get], apiGroups: [''], resources: [pods/log], resourceNames: [web-1]},
+         {verbs: [get], apiGroups: [''], resources: [pods/history]}]}
 ---
 {apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: one},
  roleRef: {kind: Role, name: one}, subjects: [{kind: User, name: one}]}
 ---
 {apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: team},
- roleRef: {kind: ClusterRole, name: view}, subjects: [{kind: User, name: team}]}
+ roleRef: {kind: ClusterRole, name: admin}, subjects: [{kind: User, name: team}]}
+---
+{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRoleBinding, metadata: {name: viewer},
+ roleRef: {kind: ClusterRole, name: view}, subjects: [{kind: User, name: viewer}]}
 """
 
 
@@ -120,11 +124,21 @@ def test_users_find_only_the_logs_that_they_may_read(cluster: LocalCluster):
 
     assert pods() == {'web-1', 'web-2', 'private'}
     assert pods('--as', 'team') == {'web-1', 'web-2'}
+    assert pods('--as', 'viewer') == {'private'}
     assert pods('--as', 'one') == {'web-1'}
     values = cluster.kubectl('get', '--raw', '/loki/api/v1/label/pod/values', '--as', 'one').stdout
     assert json.loads(values)['data'] == ['web-1']
     refused = cluster.kctl('logs', '--search', '', '-n', 'kube-system', '--as', 'team', check=False)
     assert 'cannot get resource "pods/log"' in refused.stderr
+
+
+def test_a_viewer_finds_no_line_of_a_deleted_pod_under_its_successor(cluster: LocalCluster):
+    for word in ('first', 'second'):
+        cluster.kubectl('delete', 'pod/again', '--ignore-not-found')
+        cluster.kctl('create', '-f', '-', stdin=pod('again', f'echo {word}', 'node-1'))
+        cluster.kubectl('wait', 'pod/again', '--for=jsonpath={.status.phase}=Succeeded')
+    assert search(cluster, '', 'again') == ['first', 'second']
+    assert search(cluster, '', 'again', '--as', 'viewer') == ['second']
 
 
 async def test_a_tail_ends_when_its_user_loses_the_right(cluster: LocalCluster, loki: aiohttp.ClientSession):

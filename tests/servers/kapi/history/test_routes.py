@@ -30,8 +30,9 @@ async def test_a_user_sees_only_the_history_of_objects_that_she_may_read(site):
     await server.set('x', '1', headers={CAUSE_HEADER: Cause(controller='mine', object=lure, trigger=lure).header()})
     await server.post(secrets, {'metadata': {'name': 's'}})
     diff = '/kubeling/diff?from=1h&namespace=default'
-    granted = [f'/kubeling/why{MAPS}/x', f'/kubeling/history{secrets}/s', f'{MAPS}/x?asOf=0s', diff]
+    granted = [f'/kubeling/why{MAPS}/x', f'/kubeling/history{secrets}/s', diff]
     never = [
+        f'{MAPS}/x?asOf=0s',
         f'{secrets}?asOf=0s',
         f'/kubeling/history{secrets}/s?objects=true',
         f'/kubeling/history{LEASES}/l',
@@ -55,6 +56,40 @@ async def test_a_user_sees_only_the_history_of_objects_that_she_may_read(site):
 
 
 @virtual
+@pytest.mark.parametrize('may_see', [False, True])
+async def test_earlier_values_need_a_permission_of_their_own_by_every_route(site, may_see):
+    server = await site.start()
+    await server.set('x', 'hunter2')
+    await server.post(LEASES, {'metadata': {'name': 'l'}, 'spec': {'holderIdentity': 'hunter2'}})
+    await server.post(MAPS, {'metadata': {'name': 'refused', 'labels': {'k': 'hunter2!'}}})
+    moment = await site.moment()
+    await server.set('x', 'harmless')
+    rule = {
+        'verbs': ['get', 'list'],
+        'apiGroups': ['*'],
+        'resources': ['configmaps', 'leases', *['*/history'] * may_see],
+    }
+    await server.post(f'{RBAC}/clusterroles', {'metadata': {'name': 'eve'}, 'rules': [rule]})
+    binding = {'roleRef': {'kind': 'ClusterRole', 'name': 'eve'}, 'subjects': [{'kind': 'User', 'name': 'eve'}]}
+    await server.post(f'{RBAC}/clusterrolebindings', {'metadata': {'name': 'eve'}, **binding})
+    whole = [f'{MAPS}/x?asOf={moment}', f'{MAPS}?asOf={moment}', f'/kubeling/history{MAPS}/x?objects=true']
+    changes = [
+        f'/kubeling/history{MAPS}/x',
+        f'/kubeling/why{MAPS}/x',
+        f'/kubeling/diff?from={moment}&namespace=default',
+        f'/kubeling/diff?from={moment}&namespace=default&resources=configmaps/x',
+        f'/kubeling/diff?from={moment}',
+    ]
+    for path in (*whole, *changes, '/kubeling/timeline', f'/kubeling/why{MAPS}/refused'):
+        answer = await server.get(path, headers=EVE)
+        assert answer.status == (403 if path in whole and not may_see else 200), path
+        assert ('hunter2' in answer.text) == may_see, path
+        if path in changes:
+            assert '"path":"data.' in answer.text, path
+            assert 'alice' in answer.text, path
+
+
+@virtual
 async def test_rights_in_a_namespace_do_not_cover_a_deleted_namespace_of_the_same_name(site):
     server = await site.start()
     space = '/api/v1/namespaces/team'
@@ -64,7 +99,7 @@ async def test_rights_in_a_namespace_do_not_cover_a_deleted_namespace_of_the_sam
     await server.delete(f'{space}/configmaps/x')
     await server.api.cache.delete('/registry/namespaces/team')
     await server.post('/api/v1/namespaces', {'metadata': {'name': 'team'}})
-    await grant(server, 'team', 'configmaps')
+    await grant(server, 'team', 'configmaps', 'configmaps/history')
     for form in ('/kubeling/why{}', '/kubeling/history{}', f'{{}}?asOf={moment}'):
         path = form.format(f'{space}/configmaps/x')
         assert [(await server.get(path, headers=who)).status for who in ({}, EVE)] == [200, 404]

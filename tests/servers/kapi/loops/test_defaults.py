@@ -35,6 +35,7 @@ ADDED = {
     *((kind, 'kubeling:node-simulator') for kind in ('ClusterRole', 'ClusterRoleBinding')),
     *((kind, 'kubeling:ingress') for kind in ('ClusterRole', 'ClusterRoleBinding')),
     *((kind, 'kubeling:gatewayclass-controller') for kind in ('ClusterRole', 'ClusterRoleBinding')),
+    ('ClusterRole', 'system:kubeling:aggregate-to-admin'),
     ('ClusterRole', 'system:aggregated-metrics-reader'),
     ('ClusterRole', f'{CSR}:selfnodeserver'),
     ('ClusterRoleBinding', 'system:node-bootstrapper'),

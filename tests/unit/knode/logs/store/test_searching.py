@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import re
+import shutil
 
 import pytest
 
@@ -85,6 +86,23 @@ async def test_a_grant_covers_only_its_pods_and_the_lifetime_of_its_namespace(no
     node.print('other pod', pod='b')
     assert await node.lines(grants={'shop': {'since': since, 'pods': ['a']}}) == ['mine']
     assert await node.lines(grants={'other': {'since': 0, 'pods': None}}) == []
+
+
+async def test_a_grant_for_living_pods_outlasts_a_restart_and_ends_with_the_pod(node: Node):
+    async def lines():
+        return await node.lines(
+            grants=node.collector.living.fill_in({'shop': {'since': 0, 'pods': None, 'starts': {}}})
+        )
+
+    node.print('one')
+    node.print('two', pod='b')
+    await node.restart()
+    assert await lines() == ['one', 'two']
+    await node.collector.finish(node.root / 'pods/a')
+    assert await lines() == ['one', 'two']
+    shutil.rmtree(node.root / 'pods/a')
+    assert await lines() == ['two']
+    assert await node.lines() == ['one', 'two']
 
 
 async def test_a_tail_gets_each_line_once_while_small_blocks_are_merged(node: Node):
