@@ -17,12 +17,10 @@ import structlog
 
 from kcore.ip import FAMILIES, IPV4, IPV6, family_of, pack_address
 from knode.network.netns.netlink import NETLINK_SOCK_DIAG, Message, Netlink, attributes
+from knode.network.netns.owners import SOCK_DIAG_BY_FAMILY, TCP_LISTEN
 
 log = structlog.get_logger('knode.netns')
 
-SOCK_DIAG_BY_FAMILY = 20
-TCP_LISTEN = 10
-"""The kernel's state of a listening TCP socket."""
 UNCONNECTED = 7
 """The kernel's state of a UDP socket that accepts any peer."""
 _TCP = ('TCP', socket.IPPROTO_TCP, TCP_LISTEN)

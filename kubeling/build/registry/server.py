@@ -19,7 +19,8 @@ from kcore.network.serving import running_app
 from kcore.process import Ready
 from kcore.settings import Config, Field
 from kcore.tasks import BadSetting
-from kubeling.build.registry.access import LOCALHOST, Guard, socket_of
+from knode.network.netns.owners import socket_of
+from kubeling.build.registry.access import LOCALHOST, Guard
 from kubeling.build.registry.api import Api
 from kubeling.build.registry.storage import Storage
 from kubeling.build.registry.sweep import sweep

@@ -5,6 +5,7 @@
 - `control` reads and writes control messages. `credentials` and `ipv6_headers` translate two kinds of them.
 - `known` finds out what a descriptor is, and keeps what the pod has done with it.
 - `addresses` translates between the pod's addresses and the real ones.
+- `localhost` keeps strangers from the sockets that the pod has bound to localhost.
 - `router` picks the backends of Services, and applies NetworkPolicies.
 - `relay` lets bound sockets reach hosts outside the cluster, and holds back what a policy denies.
 - `interfaces` answers the questions about network interfaces.

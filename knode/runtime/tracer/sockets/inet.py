@@ -32,6 +32,7 @@ from knode.runtime.tracer.sockets.known import (
     recognise,
     set_option,
 )
+from knode.runtime.tracer.sockets.localhost import LocalhostGuard
 from knode.runtime.tracer.sockets.router import Router
 from knode.runtime.tracer.threads import PodThread
 
@@ -90,6 +91,7 @@ class Connections:
     def __init__(self, view: PodView, router: Router) -> None:
         self.view = view
         self.router = router
+        self.localhost = LocalhostGuard({view.real, *view.localhosts.values()})
         self._sockets = WhileOpen[bytes, Socket]()
 
     @cached_property
@@ -182,6 +184,8 @@ class Connections:
                 real = (yield from real_name(thread, 'getsockname')) or real
             sock.port = asked[1] or real[1]
             self.view.note_bound(sock.kind, asked, real)
+            if real[0] != self.view.real:
+                sock.on_localhost = real
         elif only_ipv6:
             yield set_option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         return result
@@ -196,6 +200,8 @@ class Connections:
         sock = yield from self.socket_of(thread)
         if sock.kind == socket.SOCK_STREAM:
             yield from self.bind_implicitly(thread, sock)
+            if sock.on_localhost:
+                self.localhost.waiting[sock.on_localhost] = 0
         return (yield PROCEED)
 
     def connect(self, thread: PodThread) -> Answer:
@@ -248,6 +254,7 @@ class Connections:
         if family_of(host) is IPV6:
             options.append(set_option(thread, socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0))
         if sock.kind == socket.SOCK_STREAM:  # or each closed connection would hold its port for a minute
+            self.localhost.note_dialled(server)
             options.append(
                 InjectedCall('setsockopt', fd, socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, true_at, INT.size)
             )
@@ -259,7 +266,8 @@ class Connections:
         fd = yield PROCEED
         if fd < 0:
             return fd
-        if self.router.restricts_clients() and not (yield from self._is_admitted(thread, fd, size)):
+        is_guarded = self.localhost.waiting or self.router.restricts_clients()
+        if is_guarded and not (yield from self._is_admitted(thread, fd, size)):
             yield InjectedCall('setsockopt', fd, socket.SOL_SOCKET, socket.SO_LINGER, thread.put(_RESET), len(_RESET))
             yield InjectedCall('close', fd)
             if name:
@@ -269,12 +277,16 @@ class Connections:
         return fd
 
     def _is_admitted(self, thread: PodThread, fd: int, size: int) -> Calls[bool]:
-        """Whether the ingress rules allow a connection that was just accepted. size: the room for its address."""
+        """Whether the pod may have a connection that was just accepted. size: the room for its address."""
         listener = yield from self.socket_of(thread)
         if listener.kind != socket.SOCK_STREAM:
             return True
         found = read_address(thread, thread.arguments[1], size)
         peer = found[1] if found else (yield from real_name(thread, 'getpeername', fd))
+        if listener.on_localhost:
+            return peer is not None and self.localhost.admits(peer, listener.on_localhost)
+        if not self.router.restricts_clients():
+            return True
         return peer is not None and self.router.admits(listener.kind, peer[0], listener.port)
 
     def getpeername(self, thread: PodThread) -> Calls[int]:
@@ -407,15 +419,19 @@ class Messages:
         return result
 
     def _is_denied(self, thread: PodThread, sock: Socket, name: int, size: int) -> bool:
-        """Whether the ingress rules deny a datagram that was just received. An answer is never denied."""
+        """Whether the pod may not have a datagram that was just received. An answer is never denied."""
         router = self._connections.router
-        if sock.kind != socket.SOCK_DGRAM or sock.dialled or not router.restricts_clients():
+        if sock.kind != socket.SOCK_DGRAM or sock.dialled or not (sock.on_localhost or router.restricts_clients()):
             return False
         found = read_address(thread, name, size)
         if found is None:
             return False
         _, sender = found
-        return sender not in (sock.senders or ()) and not router.admits(sock.kind, sender[0], sock.port)
+        if sender in (sock.senders or ()):
+            return False
+        if sock.on_localhost:
+            return sender[0] not in self._connections.localhost.addresses
+        return not router.admits(sock.kind, sender[0], sock.port)
 
     def recvmmsg(self, thread: PodThread) -> Calls[int]:
         sock = yield from self._connections.socket_of(thread)

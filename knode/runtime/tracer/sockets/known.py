@@ -98,12 +98,14 @@ def descriptors_of(pod: Pod) -> Iterator[tuple[bytes, PodThread]]:
 class Socket:
     """One socket of the pod."""
 
-    __slots__ = ('dialled', 'family', 'heard', 'kind', 'port', 'real', 'receivers', 'senders')
+    __slots__ = ('dialled', 'family', 'heard', 'kind', 'on_localhost', 'port', 'real', 'receivers', 'senders')
 
     def __init__(self, family: Family, kind: int) -> None:
         self.family = family
         self.kind = kind
         """SOCK_STREAM for TCP, SOCK_DGRAM for UDP, SOCK_RAW for other IP sockets, ROUTING, or 0 for any other."""
+        self.on_localhost: Endpoint | None = None
+        """The real endpoint, if the pod has bound it to localhost."""
         self.port = 0
         """The port to which the pod has bound it, as the pod sees that."""
         self.heard: Recent[Endpoint, float] | None = None
