@@ -6,6 +6,7 @@ import asyncio
 import socket
 from collections.abc import Awaitable, Callable
 from functools import partial
+from ipaddress import ip_address
 from pathlib import Path
 from typing import NoReturn
 
@@ -101,6 +102,9 @@ class NameService:
         machine = in_family(family, config.host_address or split_address(config.listen)[0])
         self._server = DnsServer(self._env, zone, forwarder, registry, machine)
         self._server.names.registry_address = partial(address_of, self._env.disk, config.registry_names)
+        self._pod_ranges = ip_ranges(config.cluster_cidr)
+        if not ip_address(self._listen[0]).is_loopback:
+            self._server.is_client = self._is_of_cluster
         self._changed = asyncio.Event()
         self._settings = DnsSettings(config, client, self._server.names, nodes)
         services.on_change(self._on_service)
@@ -121,6 +125,13 @@ class NameService:
     def record_gaps(self, gaps: GapRecorder) -> None:
         """Record the names that resolve only here."""
         self._server.on_resolved = partial(record_extra, gaps, self._server.names)
+
+    def _is_of_cluster(self, client: str) -> bool:
+        """Whether an address is that of a pod, or of one of the cluster's machines."""
+        if client == self._listen[0] or self._settings.is_node(client):
+            return True
+        address = ip_address(client)
+        return address.is_loopback or any(address in one for one in self._pod_ranges)
 
     def _on_service(self, old: Obj | None, new: Obj | None) -> None:
         if key_of(new or old or {}) == SERVICE_KEY:

@@ -58,6 +58,8 @@ class DnsServer:
         self.names = Names(zone, machine)
         self.on_resolved: Callable[[str, Answer | None], None] = lambda name, answer: None
         """Called before a response with records is sent. It gets the name and the answer of `names`."""
+        self.is_client: Callable[[str], bool] = lambda address: True
+        """Whether an address belongs to the cluster. Others get no answer from the sockets of `serve`."""
         self._group: asyncio.TaskGroup | None = None
         self._asking = Shares[asyncio.Task[None]]()
         self.streams = Shares['_Stream']()
@@ -101,7 +103,7 @@ class DnsServer:
     async def serve(self, udp: socket.socket, tcp: socket.socket) -> NoReturn:
         """Serve on two bound sockets until cancelled, and close them."""
         loop = asyncio.get_running_loop()
-        transport, _ = await loop.create_datagram_endpoint(self.datagrams, sock=udp)
+        transport, _ = await loop.create_datagram_endpoint(lambda: _Datagrams(self, self.is_client), sock=udp)
         try:
             server = await loop.create_server(lambda: _Stream(self), sock=tcp)
             try:
@@ -121,8 +123,8 @@ class DnsServer:
         raise AssertionError('nothing ends the wait')
 
     def datagrams(self) -> asyncio.DatagramProtocol:
-        """A protocol that serves one more UDP socket while `run` is running."""
-        return _Datagrams(self)
+        """A protocol that serves one more UDP socket, which only pods reach, while `run` is running."""
+        return _Datagrams(self, lambda address: True)
 
     def handle_query(self, data: bytes, reply: Reply, client: str, *, stream: bool) -> None:
         began = self._env.clock.monotonic()
@@ -204,8 +206,9 @@ class DnsServer:
 
 
 class _Datagrams(asyncio.DatagramProtocol):
-    def __init__(self, server: DnsServer) -> None:
+    def __init__(self, server: DnsServer, is_client: Callable[[str], bool]) -> None:
         self._server = server
+        self._is_client = is_client
 
     def connection_made(self, transport: Any) -> None:
         self._transport: asyncio.DatagramTransport = transport
@@ -215,7 +218,8 @@ class _Datagrams(asyncio.DatagramProtocol):
             if not self._transport.is_closing():
                 self._transport.sendto(answer, addr)
 
-        self._server.handle_query(data, reply, addr[0], stream=False)
+        if self._is_client(addr[0]):
+            self._server.handle_query(data, reply, addr[0], stream=False)
 
 
 class _Stream(asyncio.Protocol):
@@ -231,7 +235,9 @@ class _Stream(asyncio.Protocol):
         self._timer = self._loop.call_later(IDLE_S, transport.abort)
         self._client = (transport.get_extra_info('peername') or ('',))[0]
         streams = self._server.streams
-        if len(streams) >= CONNECTIONS_MAX:
+        if not self._server.is_client(self._client):
+            transport.abort()
+        elif len(streams) >= CONNECTIONS_MAX:
             evicted = streams.giving_way(self._client) or self
             streams.discard(evicted)
             evicted._transport.abort()

@@ -18,7 +18,7 @@ from kcore.contracts.clusterdns import DNS_CONFIGMAPS, NAMESPACE, SERVICE
 from kcore.contracts.simulation import REAL_NODES
 from kcore.meta.addresses import internal_ips
 from kcore.meta.gvk import CONFIGMAPS, NODES
-from kcore.meta.objects import Obj, name_of
+from kcore.meta.objects import Obj, name_of, status_of
 from kcore.statefile import Damaged, read_state, write_state
 from kcore.tasks import start_restarting
 from knode.network.dns.corefile import Block, CorefileError, parse
@@ -29,6 +29,7 @@ log = structlog.get_logger('knode.dns')
 
 FILE = 'names.json'
 VERSION = 1
+ADDRESS_INDEX = 'any-address'
 PAUSE_S = 1.0
 """Changes are gathered for this time after a write, since many nodes may join at once."""
 
@@ -42,6 +43,10 @@ def _slim(obj: Obj) -> None:
 
 def _address(node: Obj) -> str:
     return ','.join(internal_ips(node))
+
+
+def _all_addresses(node: Obj) -> list[str]:
+    return [found['address'] for found in status_of(node).get('addresses') or ()]
 
 
 class DnsSettings:
@@ -66,6 +71,7 @@ class DnsSettings:
         self._changed = Wakeup()
         client.progress.track('DNS settings', self._changed.has_work)
         self._nodes.on_change(self._on_node)
+        self._nodes.store.add_indexer(ADDRESS_INDEX, _all_addresses)
         for informer in self._maps:
             informer.on_change(lambda old, new: self._changed.set())
         self._state: Obj = {'version': VERSION, 'files': {}, 'nodes': {}}
@@ -75,6 +81,9 @@ class DnsSettings:
     def _on_node(self, old: Obj | None, new: Obj | None) -> None:
         if _address(old or {}) != _address(new or {}):
             self._changed.set()
+
+    def is_node(self, address: str) -> bool:
+        return bool(self._nodes.store.by_index(ADDRESS_INDEX, address))
 
     def set_lenient(self, *, is_lenient: bool) -> None:
         """Read the settings in the other way; see `kcore.contracts.leniency`."""
