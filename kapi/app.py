@@ -21,6 +21,7 @@ from kapi.memo import expire_memos
 from kapi.release import record
 from kapi.schemas.builtin import builtin_definitions
 from kapi.server.listener import Listener, ListeningSockets
+from kapi.server.revoked import cut_off_revoked
 from kapi.server.service import ApiServer
 from kapi.storage.base import Storage, StorageError, StorageUnavailable
 from kapi.storage.encryption import KEYS_LOOK_S, EncryptedStorage, with_encryption
@@ -176,6 +177,7 @@ async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> Releas
         server.relay.address = address
         async with asyncio.TaskGroup() as group:
             accepting = tasks.start_essential(group, 'acceptor', acceptor.run())
+            cutting = tasks.start_essential(group, 'revocations', cut_off_revoked(low_level, server.cache))
             log.info('serving', address=address, rv=server.cache.revision)
             ready()
             listed = tasks.start_essential(group, 'endpoints', endpoints.keep(server.own, address))
@@ -185,6 +187,7 @@ async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> Releas
                 listed.cancel()
                 await endpoints.leave(server.own, address)
                 accepting.cancel()
+                cutting.cancel()
     finally:
         server.cache.end_watches()
         await runner.cleanup()

@@ -94,6 +94,7 @@ class StoreConfig(Config):
     root_common_names: tuple[str, ...] = Field(
         (), description='With auth enabled, certificates with these common names act as root.'
     )
+    revoked_key: str = Field('', description='The key of a ConfigMap that lists the certificates of removed machines.')
 
     @relation
     def _relations(self) -> None:

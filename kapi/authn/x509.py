@@ -33,7 +33,6 @@ log = structlog.get_logger('kapi.authn')
 PEERS_MAX = 1_024
 """The most cached certificate chains, each of which is parsed once."""
 CONFIGMAPS = '/registry/configmaps/'
-REVOKED_KEY = f'{CONFIGMAPS}kube-system/{revocation.CONFIGMAP}'
 UID = x509.ObjectIdentifier('1.3.6.1.4.1.57683.2')
 """Kubernetes' attribute of a subject for the user's uid."""
 
@@ -50,6 +49,8 @@ class Peer:
     is_proxy: bool
     is_rejected: bool
     """Whether a check has failed. A request for which the certificate yields no user is then not anonymous."""
+    subject: tuple[str, tuple[str, ...]]
+    """The certificate's name and groups, also if it is a proxy's."""
     begins: datetime
     expires: datetime
     ca_expires: datetime | None
@@ -89,8 +90,8 @@ class Certificates:
         if peer.ca_expires is not None and peer.ca_expires <= now:
             peer = self._connected[tls] = self._with_renewed_ca(tls, now)
         user = peer.user
-        listed = self._configmaps.entries.get(REVOKED_KEY)
-        if listed and user and revocation.revoked(listed.obj.get('data') or {}, user.name, user.groups, peer.begins):
+        listed = self._configmaps.entries.get(revocation.KEY)
+        if listed and revocation.revoked(listed.obj.get('data') or {}, *peer.subject, peer.begins):
             raise Unauthorized
         if peer.is_proxy:
             user = _user_in_headers(request, self._config) or user
@@ -164,7 +165,7 @@ def _peer(chain: Chain, bundles: tuple[bytes, bytes | None], proxy_names: tuple[
     is_rejected = has_bad_uid or not is_client or (has_proxies and not is_proxy)
     expires = min(link.not_valid_after_utc for link in links)
     ca_expires = max((ca.not_valid_after_utc for ca in (*client_cas, *proxy_cas)), default=None)
-    return Peer(user, is_proxy, is_rejected, leaf.not_valid_before_utc, expires, ca_expires)
+    return Peer(user, is_proxy, is_rejected, (name, groups), leaf.not_valid_before_utc, expires, ca_expires)
 
 
 def _authorities_of(link: x509.Certificate, bundle: bytes) -> list[x509.Certificate]:

@@ -18,7 +18,7 @@ from kapi.authz.rules import RuleList, rule_of
 from kapi.authz.selectors import Requirement, field_requirements
 from kapi.authz.union import ALLOW, NO_OPINION, AccessRequest, Decision
 from kapi.storage.cache import Cache
-from kcore.contracts import clusterdns
+from kcore.contracts import clusterdns, revocation
 from kcore.contracts.localvolumes import LOCALVOLUMES
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.features.gates import Gates
@@ -38,6 +38,8 @@ AGENT_READS = {
     ('networking.k8s.io', 'networkpolicies'): LIST,
 }
 """What our agent may read beyond a kubelet, since it is also kube-proxy, CoreDNS and the network plugin."""
+AGENT_CONFIGMAPS = (('kube-public', 'cluster-info'), ('kube-system', revocation.CONFIGMAP))
+"""It follows the cluster's authority, which may be closed to anonymous requests, and the list of removed machines."""
 AS_AGENT = Decision('allow')
 """Allows what Kubernetes refuses a kubelet. Callers tell it from ALLOW by its identity."""
 
@@ -103,8 +105,7 @@ class NodeAuthorizer:
     async def _configmap(self, a: AccessRequest, node: str) -> Decision:
         # Unlike a kubelet, each of our agents is a name server.
         configures_dns = a.namespace == clusterdns.NAMESPACE and a.name in clusterdns.DNS_CONFIGMAPS
-        # It follows the authority in cluster-info, which may be closed to anonymous requests.
-        is_needed = configures_dns or (a.namespace, a.name) == ('kube-public', 'cluster-info')
+        is_needed = configures_dns or (a.namespace, a.name) in AGENT_CONFIGMAPS
         if not (is_needed and a.verb in READ and not a.subresource):
             return await self._read(a, node)
         return ALLOW if await self.graph.leads(node, a.resource, a.namespace, a.name) else AS_AGENT

@@ -143,10 +143,11 @@ class Listener(web.Server):
 
     def abort(self) -> None:
         """End all connections at once, as the death of the process does."""
-        for transport in filter(None, [c.transport for c in self.connections]):
+        for transport in self.transports():
             transport.abort()
-        for multiplexed in list(self._http2.connections):
-            multiplexed.transport.abort()
+
+    def transports(self) -> list[asyncio.Transport]:
+        return [*filter(None, (c.transport for c in self.connections)), *(c.transport for c in self._http2.connections)]
 
 
 class ListeningSockets:

@@ -6,13 +6,16 @@
 
 from __future__ import annotations
 
+import ssl
 from collections.abc import Iterable, Mapping
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
+from typing import Any
 
 from kcore.contracts.users import NODE_USER
 from kcore.meta.times import format_time
 
 CONFIGMAP = 'kubeling-revoked'
+KEY = f'/registry/configmaps/kube-system/{CONFIGMAP}'
 SERVER_GROUP = 'kubeling:server:'
 BACKDATE = timedelta(minutes=5)
 """A requested certificate begins this long before it is issued, because clocks of other machines may be behind."""
@@ -29,3 +32,15 @@ def revoked(listed: Mapping[str, str], user: str, groups: Iterable[str], begins:
             return f'server.{group.removeprefix(SERVER_GROUP)}' in listed
     until = listed.get(f'node.{user.removeprefix(NODE_USER)}') if user.startswith(NODE_USER) else None
     return until is not None and format_time(begins + BACKDATE) <= until
+
+
+def revokes(listed: Mapping[str, str], certificate: Mapping[str, Any] | None) -> bool:
+    """Like `revoked`, for a certificate in the form of `ssl.SSLSocket.getpeercert`."""
+    if not (listed and certificate):
+        return False
+    subject = [pair for part in certificate['subject'] for pair in part]
+    user = next((value for kind, value in subject if kind == 'commonName'), '')
+    groups = (value for kind, value in subject if kind == 'organizationName')
+    return revoked(
+        listed, user, groups, datetime.fromtimestamp(ssl.cert_time_to_seconds(certificate['notBefore']), UTC)
+    )

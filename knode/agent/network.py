@@ -14,6 +14,7 @@ from prometheus_client import CollectorRegistry
 from kclient.api import Client
 from kclient.events import EventRecorder
 from kclient.informer import Informer, strip_managed_fields
+from kcore.contracts import revocation
 from kcore.contracts.balancer import LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, PORT
 from kcore.contracts.clusterset import CARRIER_ANNOTATION
@@ -23,7 +24,7 @@ from kcore.contracts.private import PublishedPort, api_address
 from kcore.contracts.simulation import REAL_NODES
 from kcore.env import Env
 from kcore.ip import IPV4, join_address, split_address
-from kcore.meta.gvk import ENDPOINTSLICES, NETWORKPOLICIES, NODES
+from kcore.meta.gvk import CONFIGMAPS, ENDPOINTSLICES, NETWORKPOLICIES, NODES
 from kcore.meta.objects import labels_of
 from kcore.tasks import start_detached, start_restarting, stop
 from knode.agent.names import NAMED_INDEX, NameService, Tasks, relay_address
@@ -47,6 +48,7 @@ from knode.network.traced import AnyNetworks, TracedNetwork
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.keeper import NodeKeeper
+from knode.node.revoked import Revocations
 from knode.pods.workers import Workers
 from knode.runtime.driver import LOCALHOST
 
@@ -125,6 +127,12 @@ class ServiceNetwork:
         known_pods = known.mirror(pods)
         self._events = EventRecorder(client, env, 'kube-proxy', config.name)
         self._tasks: Tasks = {'watch endpoint slices': slices.run, 'saved services': known.run}
+        self.revocations = Revocations()
+        if _faces_other_machines(config):
+            named = f'metadata.name={revocation.CONFIGMAP}'
+            revoked = Informer(client, CONFIGMAPS, namespace='kube-system', field_selector=named)
+            self.revocations = Revocations(known.mirror(revoked))
+            self._tasks['watch removed machines'] = revoked.run
         self._links: list[Mesh | ClusterSet] = []
         self._mesh: Mesh | None = None
         side = self._side(client, pool, workers, pods=pods, slices=slices)
@@ -201,6 +209,7 @@ class ServiceNetwork:
                 networks=networks,
                 services=self._services,
                 nodes=nodes,
+                revocations=self.revocations,
                 warn=warn,
             )
             if networks.node is None:

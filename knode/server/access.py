@@ -22,6 +22,7 @@ from kcore.meta.gvk import NODES, Resource
 from kcore.meta.objects import status_of
 from knode.node.callers import User, certificate_user, has_expired
 from knode.node.config import NodeConfig
+from knode.node.revoked import Revocations
 
 T = TypeVar('T')
 log = structlog.get_logger('knode.access')
@@ -67,7 +68,8 @@ class _Answers(Generic[T]):
 
 
 class AccessControl:
-    def __init__(self, config: NodeConfig, env: Env, client: Client) -> None:
+    def __init__(self, config: NodeConfig, env: Env, client: Client, revocations: Revocations | None = None) -> None:
+        self.revocations = revocations or Revocations()
         self._config = config
         self._client = client
         self._clock = env.clock
@@ -78,12 +80,13 @@ class AccessControl:
         """The error response for a request that is not allowed; None if it is allowed."""
         if self._config.client_ca is None:
             return None
-        is_expired = has_expired(request.transport, self._clock.wall())
+        await self.revocations.known()
+        is_invalid = has_expired(request.transport, self._clock.wall()) or self.revocations.refuses(request.transport)
         try:
-            user = (None if is_expired else certificate_user(request.transport)) or await self._bearer(request)
+            user = (None if is_invalid else certificate_user(request.transport)) or await self._bearer(request)
             if user is None:
                 response = web.Response(status=401, text='Unauthorized\n')
-                if is_expired:  # only a new handshake can show a renewed certificate
+                if is_invalid:  # only a new handshake can show a renewed certificate
                     response.force_close()
                 return response
             wanted = subresources(request.path)

@@ -156,7 +156,10 @@ class NodeServer:
 
     @web.middleware
     async def _guard(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        return await self._access.refusal(request) or await handler(request)
+        if request.transport is None:
+            raise ConnectionResetError
+        with self._access.revocations.guarding(request.transport):
+            return await self._access.refusal(request) or await handler(request)
 
     async def _healthz(self, request: web.Request) -> web.Response:
         return web.Response(text='ok')

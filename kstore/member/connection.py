@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import ssl
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, Protocol, cast
 
 import structlog
@@ -310,6 +310,15 @@ class Connection(asyncio.Protocol):
     def ignore_requests(self) -> None:
         """Serve no further request of a client. It sends those that are unanswered again, on its next connection."""
         self._dispatch = lambda connection, request: None
+
+    @property
+    def shown_certificate(self) -> Mapping[str, Any] | None:
+        """The other side's certificate, also before its hello and if it is a peer."""
+        return self._transport.get_extra_info('peercert') if self._transport is not None else None
+
+    def abort(self) -> None:
+        if self._transport is not None:
+            self._transport.abort()
 
     def close(self) -> None:
         if self._transport is not None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any, NoReturn
 
@@ -38,6 +38,7 @@ from kstore.member.proof import LeadershipProof
 from kstore.member.ranges import RangeReads
 from kstore.member.replay import replayed
 from kstore.member.requests import Requests
+from kstore.member.revoked import close_revoked
 from kstore.member.router import Router
 from kstore.member.space import Space
 from kstore.member.tickets import Tickets
@@ -102,6 +103,7 @@ class Member:
         self.pumps = Pumps(self.hub)
         self.http_frontend: HttpFrontend | None = None
         self.connections: dict[Connection, None] = {}  # ordered, so that a simulation replays exactly
+        self._revoked_key = config.revoked_key.encode()
         self._serving = True
         self.leader_changes = 0
         self._elections: deque[dict[str, Any]] = deque(maxlen=20)
@@ -294,6 +296,7 @@ class Member:
         elif not self._serving:
             connection.close()
         self.connections[connection] = None
+        self._close_revoked([connection])
 
     def closed(self, connection: Connection) -> None:
         self.connections.pop(connection, None)
@@ -381,8 +384,15 @@ class Member:
             self.http_frontend.flush()  # its clients can then go on while the events are encoded
         self.hub.publish(changes, revision)
         self.outbox.flush()
+        if self._revoked_key and any(change.key == self._revoked_key for change in changes):
+            self._close_revoked(self.connections)
+
+    def _close_revoked(self, connections: Iterable[Connection]) -> None:
+        if self._revoked_key:
+            close_revoked(self.store, self._revoked_key, connections)
 
     def _restored(self) -> None:
+        self._close_revoked(self.connections)
         self._members_changed()
         self.access.check_peers(self.connections)
         published = self.hub.restart()

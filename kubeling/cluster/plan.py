@@ -246,18 +246,25 @@ class ClusterPlan:
             )
         return lay.pki
 
+    @property
+    def _group(self) -> str:
+        """The group of all certificates that this machine issues to itself, by which they can be revoked."""
+        return ''
+
     @cached_property
     def _authority(self) -> Authority:
-        return _open_authority(self._pki, self._env)
+        return _open_authority(self._pki, self._env, group=self._group)
 
     @cached_property
     def _front_proxy(self) -> Authority:
-        return _open_authority(self._pki, self._env, name='front-proxy-ca', common_name='front-proxy-ca')
+        return _open_authority(
+            self._pki, self._env, name='front-proxy-ca', common_name='front-proxy-ca', group=self._group
+        )
 
     @cached_property
     def _store_authority(self) -> Authority:
         """The store's own authority. The cluster's signs users and nodes, which must not reach the store."""
-        return _open_authority(self._pki, self._env, name='store-ca', common_name='store-ca')
+        return _open_authority(self._pki, self._env, name='store-ca', common_name='store-ca', group=self._group)
 
     def prepare(self) -> None:
         """Write all files that the components will read."""

@@ -18,7 +18,7 @@ from kcore.network.tls import Identity
 from knode.network.mesh import ingress, offers
 from knode.network.mesh.carrier import Carrier
 from knode.network.mesh.frames import Open
-from knode.network.mesh.inbound import Listener
+from knode.network.mesh.inbound import Listener, node_of
 from knode.network.mesh.links import Links
 from knode.network.mesh.offers import Offers
 from knode.network.mesh.outbound import Dialler
@@ -31,6 +31,7 @@ from knode.network.proxy.work import Work
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.keeper import NodeKeeper
+from knode.node.revoked import Revocations
 
 
 class Mesh(Links):
@@ -49,6 +50,7 @@ class Mesh(Links):
         slices: Informer,
         nodes: Informer,
         networks: PodNetworks,
+        revocations: Revocations,
         warn: Callable[[str, str], None],
     ) -> None:
         """pods: this node's. warn: emits an event about this node."""
@@ -61,6 +63,7 @@ class Mesh(Links):
         self._client = client
         self._keeper = keeper
         self._pool = pool
+        self._revocations = revocations
         self._networks = networks
         self._identity = Identity(env, (config.tls_cert, config.tls_key), (config.client_ca,))
         self._address = keeper.address, split_address(config.listen)[1] + CARRIER_OFFSET
@@ -116,11 +119,13 @@ class Mesh(Links):
             self.offers,
             is_node=lambda name: self._nodes.store.get(name) is not None,
             is_pod=lambda address: address in self._pool,
+            identify=lambda transport: '' if self._revocations.refuses(transport) else node_of(transport),
             admit=self._admit,
             is_ingress=partial(ingress.is_ingress, self._services, ports),
         )
         async with self._using(carrier, listener):
             await self._nodes.synced()
+            await self._revocations.known()
             await carrier.follow(self._table())
             await listener.start(work.listeners.tcp(self._address), self._identity.server())
             await self._reroute()

@@ -10,15 +10,14 @@ from pathlib import Path
 from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore import __version__
+from kcore.contracts import revocation
 from kcore.contracts.machines import UID_LABEL
 from kcore.contracts.nat64 import in_family
-from kcore.contracts.revocation import SERVER_GROUP
 from kcore.env import Env
 from knode.agent.join import Credentials
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import keys, registry
 from kubeling.cluster.machines.roster import Roster, Server
-from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.layout import HEALTHZ_PORT, LOCALHOST, Layout, MachineLayout, host_and_port
@@ -110,9 +109,9 @@ class AgentPlan(_MachinePlan):
 class ServerPlan(_MachinePlan):
     _keys = tuple(name for name in keys.FILES if not name.endswith('-bridge.crt'))
 
-    @cached_property
-    def _authority(self) -> Authority:
-        return Authority(self._pki, self._env, group=SERVER_GROUP + self._layout.uid)
+    @property
+    def _group(self) -> str:
+        return revocation.SERVER_GROUP + self._layout.uid
 
     @cached_property
     def _roster(self) -> Roster:
@@ -131,6 +130,7 @@ class ServerPlan(_MachinePlan):
 
     def _store_flags(self, n: int) -> dict[str, str]:
         flags = super()._store_flags(n) | {'cluster': self._roster.cluster}
+        flags['revoked-key'] = revocation.KEY
         if len(self.members()) == 1:
             del flags['join']
         return flags

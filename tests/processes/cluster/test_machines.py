@@ -277,7 +277,55 @@ def rotate_and_back_up(s):
     s.type('backup', input=PASSPHRASE)
 
 
+WITH_REMOVED_CERTIFICATES = """
+import contextlib, http.client, pathlib, ssl, sys
+def ask(port, leaf, path):
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+    tls.load_cert_chain(f'pki-of-km3/{leaf}.crt', f'pki-of-km3/{leaf}.key')
+    connection = http.client.HTTPSConnection(sys.argv[1], port, context=tls, timeout=300)
+    connection.request('GET', path)
+    return connection.getresponse()
+def status(*where):
+    with contextlib.suppress(ConnectionError, ssl.SSLError):
+        return ask(*where).status
+admin = 'kube-apiserver-kubelet-client'
+listeners = (6443, admin, '/api'), (10250, admin, '/pods'), (6461, 'kube-apiserver-store-client', '/health')
+print([status(*where) for where in listeners])
+if sys.argv[2:]:
+    watch = ask(6443, admin, '/api/v1/namespaces?watch=true')
+    pathlib.Path(sys.argv[2]).touch()
+    with contextlib.suppress(http.client.IncompleteRead, ConnectionError, ssl.SSLError):
+        watch.read()
+        print('the watch ended by itself')
+"""
+
+
+ASK_FOR_A_NAME = """
+import contextlib, dns.message, dns.query
+query = dns.message.make_query('kubernetes.default.svc.cluster.local', 'A')
+for ask in dns.query.udp, dns.query.tcp:
+    with contextlib.suppress(dns.exception.Timeout, EOFError, ConnectionError):
+        print(len(ask(query, '10.99.0.1', port=10053, timeout=5).answer))
+"""
+
+
 def remove(s):
+    def intrude(*flag):
+        return s.km1.run(sys.executable, '-c', WITH_REMOVED_CERTIFICATES, '10.99.0.1', *flag).stdout
+
+    shutil.copytree(s.km3.home / '.kubeling' / 'pki', s.km1.home / 'pki-of-km3')
+    with ThreadPoolExecutor() as threads:
+        watching = threads.submit(intrude, 'watching')
+        until('the watch', lambda: watching.done() or (s.km1.home / 'watching').exists())
+        remove_km3(s)
+        assert watching.result() == '[200, 200, 200]\n'
+    until('all listeners to refuse km3', lambda: intrude() == '[401, 401, None]\n')
+    answers = [machine.run(sys.executable, '-c', ASK_FOR_A_NAME).stdout.split() for machine in (s.km2, s.km3)]
+    assert answers == [['1', '1'], []]
+
+
+def remove_km3(s):
     shutil.copy(s.km3.home / '.kubeling' / 'kubeconfig', s.km1.home / 'of-km3')
     (s.km1.home / 'lasting').write_text(s.kctl(s.km3, 'cluster', 'kubeconfig', '--user', 'ada'))
     assert 'The API stops if km1 or km2 fails' in s.type('remove km3')
