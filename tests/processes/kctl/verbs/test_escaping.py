@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-HOSTILE = 'a\x1b[2J\r\x07\x9bz'
-SHOWN = r'a^[[2J\r\u0007\u009bz'
+HOSTILE = 'a\x1b[2J\x07\x9b\rz'
+SHOWN = r'a^[[2J\u0007\u009b\r'
 
 
 @pytest.fixture
