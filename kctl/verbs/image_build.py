@@ -86,7 +86,7 @@ def _with_flags(verb: Callable[[Session, str, BuildFlags], int]) -> Callable[...
 )
 @click.option('--platform', default='', metavar='linux/ARCH', help="Platform of the image. Default: this machine's.")
 @click.option(
-    '--network', type=click.Choice(['default', 'host', 'none']), help="Network of RUN: the machine's, or none."
+    '--network', type=click.Choice(['default', 'host', 'none']), help="Network of RUN: its own, the machine's, or none."
 )
 @click.option('--add-host', multiple=True, callback=listed, metavar='NAME=ADDRESS', help='Entries of /etc/hosts.')
 @click.option('--no-cache', is_flag=True, help='Run every step again, with empty cache mounts.')

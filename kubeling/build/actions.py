@@ -10,13 +10,14 @@ import posixpath
 import re
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, replace
+from typing import cast
 
 from kubeling.build import modes
 from kubeling.build.budget import ENTRY, OBJECT, Budget
 from kubeling.build.dockerfile import Heredoc, Instruction
 from kubeling.build.errors import BuildError
 from kubeling.build.platforms import Platform
-from kubeling.build.steps import Context, Copy, Download, Files, Inline, Mount, Run, Stage
+from kubeling.build.steps import Context, Copy, Download, Files, Inline, Mount, Network, Run, Stage
 from kubeling.build.words import expand
 
 SCRIPTS = '/dev/pipes'
@@ -144,7 +145,9 @@ def run(scope: Scope) -> Run:
     argv = tuple(scope.command(arguments))
     user = config.get('User', '')
     platform = str(Platform.named_in(scope.stage.document))
-    return Run(argv, dict(scope.stage.variables), user, scope.path('.'), mounts, network == 'none', script, platform)
+    return Run(
+        argv, dict(scope.stage.variables), user, scope.path('.'), mounts, cast('Network', network), script, platform
+    )
 
 
 def parse_key_values(text: str) -> dict[str, str]:

@@ -161,8 +161,8 @@ class Builder:
             raise
         except BuildError as e:
             known = dict(self._sandbox.advice)
-            if isinstance(step.action, Run) and not (step.action.offline or self._options.around.offline):
-                known |= hints.WITH_MACHINE_NETWORK
+            if isinstance(step.action, Run) and step.action.network != 'none':
+                known |= hints.BY_NETWORK.get(self._options.around.network, {})
             advice = hints.for_failure((*self._progress.last_output, str(e)), known)
             raise BuildError('\n'.join((str(e), *advice)), e.line) from e
 

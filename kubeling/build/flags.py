@@ -16,6 +16,7 @@ from kcore.ip import ip_address
 from knode.images.reference import parse_reference
 from knode.images.registry import manifests
 from knode.node.errors import ImageError
+from knode.node.linux import loopback
 from kubeling.build import contexts
 from kubeling.build.actions import parse_key_values
 from kubeling.build.build import Options
@@ -25,7 +26,7 @@ from kubeling.build.plan import EPOCH, OCI_LAYOUT_PREFIX, PlanRequest
 from kubeling.build.platforms import Platform
 from kubeling.build.registries import Registries
 from kubeling.build.running import Surroundings
-from kubeling.build.steps import Context
+from kubeling.build.steps import Context, Network
 
 SECRET_BYTES_MAX = 500 << 10
 PROXIES = {
@@ -52,7 +53,7 @@ class BuildFlags:
     secret: Sequence[str]
     build_context: Sequence[str]
     platform: str
-    network: str | None
+    network: Network | None
     add_host: Sequence[str]
     no_cache: bool
     no_cache_filter: Sequence[str]
@@ -125,8 +126,8 @@ def options(
     around = Surroundings(
         secrets=dict(map(_secret, flags.secret)),
         proxies=proxies,
-        hosts=[_host(text) for text in flags.add_host],
-        offline=flags.network == 'none',
+        hosts=[_host(text, flags.network) for text in flags.add_host],
+        network=flags.network or 'default',
     )
     return Options(
         Registries(flags.registry_mirror, (*flags.insecure_registry, *insecure), flags.pull, configured),
@@ -169,11 +170,11 @@ def _secret(text: str) -> tuple[str, bytes]:
     return name, contexts.read(os.path.expanduser(source), SECRET_BYTES_MAX)
 
 
-def _host(text: str) -> tuple[str, str]:
+def _host(text: str, network: Network | None) -> tuple[str, str]:
     """The name and the address of an --add-host."""
     name, _, address = text.partition('=' if '=' in text else ':')
-    if address == 'host-gateway':  # RUN has the machine's network
-        address = '127.0.0.1'
+    if address == 'host-gateway':
+        address = (loopback.outer_address() if network != 'host' else '') or '127.0.0.1'
     mistake = BuildError(f'--add-host {text} is not NAME=ADDRESS')
     if not re.fullmatch(r'[^\s#]+', name):
         raise mistake

@@ -17,11 +17,18 @@ _ALWAYS = {
     r'exec format error': "The file is a script without a #! line, or for another processor than this machine's.",
     r'unable to find (?:user|group) [^#]{1,256} #': COMMENT_HINT,
 }
-WITH_MACHINE_NETWORK = {
-    r'(?i)(?:bind|listen).{0,200}(?:permission denied|EACCES)|address (?:already )?in use|EADDRINUSE': (
-        "RUN has the machine's network, where ports may be taken and those below 1024 need root. "
-        'With `RUN --network=none` it has ports of its own.'
-    ),
+BY_NETWORK = {
+    'default': {
+        r'(?i)(?:localhost|127\.0\.0\.1).{0,200}(?:refused|could not connect|couldn.t connect)': (
+            "RUN has a localhost of its own. With `--network host` it has the machine's."
+        ),
+    },
+    'host': {
+        r'(?i)(?:bind|listen).{0,200}(?:permission denied|EACCES)|address (?:already )?in use|EADDRINUSE': (
+            "RUN has the machine's network, where ports may be taken and those below 1024 need root. "
+            'Without `--network host` it has ports of its own.'
+        ),
+    },
 }
 WITH_RANGE = {
     r'(?i)(?:chown|ownership|set[a-z]{0,3}[ug]id|setgroups).{0,300}invalid argument|outside (?:your|the) range': (

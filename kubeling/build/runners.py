@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from kcore.env import Disk
+from kcore.ip import IPV4
 from knode.node.linux import callee, host, kernel
 from knode.runtime.door import commands
 from kubeling.build import shared_memory
@@ -25,6 +26,8 @@ from kubeling.build.errors import BuildError
 from kubeling.build.forks import forked
 from kubeling.build.forms import Spec, mount_spec
 from kubeling.build.layers import walk
+from kubeling.build.network import name_servers, relayed
+from kubeling.build.steps import Network
 
 MESSAGE_CHARS_MAX = 1000
 _SET_INTERFACE_FLAGS = 0x8914
@@ -43,7 +46,7 @@ class Runner(Protocol):
     def in_memory(self, path: Path) -> AbstractContextManager[Path]:
         """Create a temporary directory whose files reach no disk, at `path` where that is possible."""
 
-    def run(self, spec: Spec, draft: Path, *, offline: bool) -> None:
+    def run(self, spec: Spec, draft: Path, *, network: Network) -> None:
         """Run a container. Raises BuildError if its command fails."""
 
 
@@ -65,8 +68,8 @@ class NamespaceRunner:
     def in_memory(self, path: Path) -> AbstractContextManager[Path]:
         return self.scratch(path, 0)
 
-    def run(self, spec: Spec, draft: Path, *, offline: bool) -> None:
-        mount_points = _in_container(spec, partial(commands.run_here, spec), offline=offline)
+    def run(self, spec: Spec, draft: Path, *, network: Network) -> None:
+        mount_points = _in_container(spec, partial(commands.run_here, spec), network=network)
         for name, before in reversed(mount_points):  # they are no change; a parent may have become a link meanwhile
             path = f'{spec["root"]["upper"]}/{name}'
             remove = os.rmdir if stat.S_ISDIR(before[0]) else os.unlink
@@ -89,7 +92,7 @@ class OneIdRunner(NamespaceRunner):
                 'install uidmap for a range of ids'
             )
 
-    def run(self, spec: Spec, draft: Path, *, offline: bool) -> None:
+    def run(self, spec: Spec, draft: Path, *, network: Network) -> None:
         shown: list[Spec] = []
 
         def show(path: str, *, read_only: bool = True) -> str:
@@ -110,7 +113,7 @@ class OneIdRunner(NamespaceRunner):
         empty_root = root | {'layers': [f'{outer}/empty'], 'upper': f'{outer}/upper', 'work': f'{outer}/work'}
         (draft / 'tracer').mkdir()
         work = partial(commands.run_traced, inner, show(f'{draft}/tracer', read_only=False), guarded=True)
-        _in_container(spec | {'root': empty_root, 'mounts': shown, 'cwd': '/'}, work, offline=offline)
+        _in_container(spec | {'root': empty_root, 'mounts': shown, 'cwd': '/'}, work, network=network)
 
 
 class TracingRunner:
@@ -143,12 +146,18 @@ class TracingRunner:
     def in_memory(self, path: Path) -> AbstractContextManager[Path]:
         return shared_memory.directory()
 
-    def run(self, spec: Spec, draft: Path, *, offline: bool) -> None:
+    def run(self, spec: Spec, draft: Path, *, network: Network) -> None:
         def work() -> None:
             host.prctl(host.PR_SET_CHILD_SUBREAPER, 1)
-            _checked(partial(commands.run_traced, spec, f'{draft}/tracer', offline=offline))
+            _checked(partial(commands.run_traced, spec, f'{draft}/tracer', network=_for_tracer(network)))
 
         forked(work)
+
+
+def _for_tracer(network: Network) -> dict[str, Any] | None:
+    if network == 'default':
+        return {'name_servers': {shown: real for shown, real in name_servers().items() if IPV4.is_address(real)}}
+    return {'offline': True} if network == 'none' else None
 
 
 def _checked(run: Callable[[], commands.Exit]) -> None:
@@ -162,16 +171,17 @@ def _checked(run: Callable[[], commands.Exit]) -> None:
         raise BuildError(f'the command failed with exit code {code}{cause}')
 
 
-def _in_container(spec: Spec, work: Callable[[], commands.Exit], *, offline: bool) -> Any:
+def _in_container(spec: Spec, work: Callable[[], commands.Exit], *, network: Network) -> Any:
     """Run a command from the first process of a new container, which keeps nothing of the machine.
 
     Returns the mount points that were made in the container's upper directory, each with its `_identity`.
     """
 
-    def first_process() -> list[tuple[str, list[int]]]:
+    def first_process(link: Callable[[], None] = lambda: None) -> list[tuple[str, list[int]]]:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)  # so the command cannot send it
         kernel.set_hostname(spec['hostname'])
-        if offline:
+        link()
+        if network == 'none':
             with socket.socket() as any_socket:
                 fcntl.ioctl(any_socket, _SET_INTERFACE_FLAGS, struct.pack('16sH22x', b'lo', _UP))
         os.mkdir(spec['root']['upper'])
@@ -189,9 +199,10 @@ def _in_container(spec: Spec, work: Callable[[], commands.Exit], *, offline: boo
         return mount_points
 
     namespaces = kernel.CLONE_NEWPID | kernel.CLONE_NEWUTS | kernel.CLONE_NEWIPC
-    if offline:
-        namespaces |= kernel.CLONE_NEWNET
-    return forked(first_process, namespaces)
+    if network != 'default':
+        return forked(first_process, namespaces | (kernel.CLONE_NEWNET if network == 'none' else 0))
+    with relayed() as link:
+        return forked(partial(first_process, link), namespaces | kernel.CLONE_NEWNET)
 
 
 def _identity(found: os.stat_result) -> list[int]:

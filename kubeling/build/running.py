@@ -13,15 +13,17 @@ from knode.images.door.layers import FILES, WORK, open_new
 from knode.node.linux import host
 from kubeling.build.actions import SCRIPTS
 from kubeling.build.copying import set_owner
+from kubeling.build.errors import BuildError
 from kubeling.build.forks import forked
 from kubeling.build.forms import LayerForm, Spec, mount_spec, owned_mount
 from kubeling.build.layers import Stack
+from kubeling.build.network import RESOLVER, resolver
 from kubeling.build.sandbox import BuildSandbox
-from kubeling.build.steps import Mount, Run
+from kubeling.build.steps import Mount, Network, Run
 
 HOSTNAME = 'kubeling-build'
 CAPABILITIES = [0, 1, 3, 4, 5, 6, 7, 8, 10, 18, 27, 29, 31]
-"""The capabilities of a RUN: Docker's default without NET_RAW, because the network is the machine's."""
+"""The capabilities of a RUN: Docker's default without NET_RAW, because the network may be the machine's."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,12 +34,19 @@ class Surroundings:
     proxies: Mapping[str, str] = field(default_factory=dict)
     hosts: Sequence[tuple[str, str]] = ()
     """More names for /etc/hosts, each with its address."""
-    offline: bool = False
+    network: Network = 'default'
 
     @property
     def facts(self) -> object:
         """The settings that enter a step's cache key. As in BuildKit, secrets, proxies and addresses do not."""
-        return [name for name, _ in self.hosts], self.offline
+        return [name for name, _ in self.hosts], self.network == 'none'
+
+
+def network_of(step: Run, around: Surroundings) -> Network:
+    """Raises BuildError if a Dockerfile asks for the machine's network, which only its user can give."""
+    if step.network == 'host' and around.network != 'host':
+        raise BuildError("RUN --network=host reaches the machine's localhost, so the build needs `--network host`")
+    return around.network if step.network == 'default' else step.network
 
 
 def run(
@@ -75,7 +84,7 @@ def run(
             'privileged': False,
             'read_only_root': False,
         }
-        sandbox.runner.run(spec, draft, offline=step.offline or around.offline)
+        sandbox.runner.run(spec, draft, network=network_of(step, around))
 
 
 def _temporary_mounts(
@@ -94,8 +103,7 @@ def _temporary_mounts(
     files = scratch('files')
     added = [f'{address}\t{name}' for name, address in around.hosts]
     hosts = (f'127.0.0.1\tlocalhost {HOSTNAME}', '::1\tlocalhost ip6-localhost ip6-loopback', *added, '')
-    resolver = host.read_file('/etc/resolv.conf') if os.path.exists('/etc/resolv.conf') else b''
-    made = [file('/etc/hosts', os.fsencode('\n'.join(hosts))), file('/etc/resolv.conf', resolver)]
+    made = [file('/etc/hosts', os.fsencode('\n'.join(hosts))), file(RESOLVER, resolver(network_of(step, around)))]
     made.append(mount_spec(scratch('shm'), '/dev/shm'))  # noqa: S108 — the container's own
     if step.script:
         made.append(file(f'{SCRIPTS}/{step.script.name}', os.fsencode(step.script.text), mode=0o755))

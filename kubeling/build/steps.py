@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Literal
 
 from kcore.meta.objects import Obj
 from kubeling.build.images import Image
@@ -99,6 +100,9 @@ class Mount:
     variable: str = ''
 
 
+Network = Literal['default', 'host', 'none']
+
+
 @dataclass(frozen=True, slots=True)
 class Run:
     """The action of a RUN: a command with its environment and mounts."""
@@ -108,7 +112,7 @@ class Run:
     user: str
     cwd: str
     mounts: tuple[Mount, ...] = ()
-    offline: bool = False
+    network: Network = 'default'
     script: Inline | None = None
     """A here-document that begins with #!, and is run as a file."""
     platform: str = ''

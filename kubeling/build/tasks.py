@@ -61,7 +61,7 @@ class Tasks:
         inputs = {mount: self.inputs.of(mount.files, self.layers_of) for mount in step.mounts if mount.files}
         mounts = [(*astuple(replace(m, files=None)), m in inputs and inputs[m].digest) for m in step.mounts]
         command = step.argv, step.env, step.user, step.cwd, step.script and step.script.text
-        facts = command, mounts, step.platform, step.offline, self.around.facts
+        facts = command, mounts, step.platform, step.network == 'none', self.around.facts
         return Task(facts, partial(self._run, step, inputs))
 
     def _run(self, step: Run, inputs: Mapping[Mount, Input], stack: layers.Stack, draft: Path) -> StepResult:

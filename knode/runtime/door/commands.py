@@ -75,16 +75,18 @@ def tracing_refusal() -> str:
     return why_not_traceable()
 
 
-def run_traced(spec: dict[str, Any], directory: str, *, offline: bool = False, guarded: bool = False) -> Exit:
+def run_traced(
+    spec: dict[str, Any], directory: str, *, network: dict[str, Any] | None = None, guarded: bool = False
+) -> Exit:
     """Run the container's command under a tracer of its own, and end all that it has started. Raises StartError.
 
     Its changes are left in the upper directory, as a plain layer with owners.
     directory:  where the tracer keeps its own files.
+    network:    the settings of `knode.runtime.tracer.sockets.addresses.PodView`; None for the machine's network.
     guarded:    as for `knode.runtime.tracer.handle.Tracer`.
     """
     from knode.runtime.shim.traced import TracingSandbox  # noqa: PLC0415 — a cached build needs no tracer
 
-    network = {'offline': True} if offline else None
     sandbox = TracingSandbox(directory, network, diff=True, guarded=guarded)
     try:
         code = _run(spec, sandbox)

@@ -20,6 +20,7 @@ LOCALHOST = '127.0.0.1'
 WILDCARDS = {ANY: (LOCALHOST,), '::': (LOCALHOST, '::1')}
 """The addresses of localhost at which a socket answers if it is bound to a wildcard address."""
 DISCARD_PORT = 9
+DNS_PORT = 53
 REMEMBERED_S = 0.02
 """How long the real port of a dialled endpoint is used again. To find it takes four sockets, which cost more than the
 connection. It changes only when a pod starts, or when a program of the machine takes the port or gives it up."""
@@ -61,9 +62,11 @@ class PodView:
     """
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
-        """settings: see `TracedNetwork.settings`. A build's step without a network has only `offline`."""
+        """settings: see `TracedNetwork.settings`. A build's step has only `offline` or `name_servers`."""
         self._offline = settings.get('offline', False)
-        self.address: str = f'127.95.254.{os.getpid() % 256}' if self._offline else settings['address']
+        self.address: str = settings.get('address') or f'127.95.254.{os.getpid() % 256}'
+        self._name_servers: Mapping[str, str] = settings.get('name_servers', {})
+        """The machine's name servers, by the address that stands for each."""
         self.gateway: str = settings.get('gateway', LOCALHOST)
         self.map = AddressMap(settings.get('block', 0), settings.get('ranges', ()))
         self.real = self.map.real(self.address)
@@ -156,6 +159,8 @@ class PodView:
     def destination(self, kind: int, dialled: Endpoint) -> Endpoint | None:
         """The real endpoint for one that the pod dials; None if it is outside the cluster. Raises OSError."""
         host, port = dialled
+        if port == DNS_PORT and host in self._name_servers:
+            return self._name_servers[host], port
         localhost = localhost_for(host)
         if localhost:
             is_forwarded = self._is_forwarded(kind, localhost, port)

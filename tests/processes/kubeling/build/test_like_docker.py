@@ -79,7 +79,7 @@ def test_the_flags_and_the_proxies_of_docker_are_taken(project):
     (project.folder / '.docker/config.json').write_text(json.dumps({'proxies': {'default': proxies}}))
     flags = (
         '--rm --force-rm --builder default --provenance=false --cache-from app:1 --platform local '
-        '--add-host a:127.0.0.2,b=host-gateway --build-arg no_proxy=given --metadata-file meta.json '
+        '--network host --add-host a:127.0.0.2,b=host-gateway --build-arg no_proxy=given --metadata-file meta.json '
         '-o type=tar,dest=files.tar -o type=cacheonly -o type=docker -o type=image,name=app:2 '
         '-o type=oci,dest=layout,tar=false'
     )
@@ -119,7 +119,8 @@ CAUSES = {
     'EXPOSE 80 # http': 'A comment needs a line of its own',
     'USER user # not root\nRUN true': 'A comment needs a line of its own',
     'COPY --chmod=755 e.sh /\nRUN ["/e.sh"]': 'Check its #! line, also for Windows line ends',
-    'RUN echo httpd: bind: Permission denied; exit 1': 'With `RUN --network=none` it has ports of its own',
+    'RUN echo 127.0.0.1: Connection refused; exit 1': 'With `--network host` it has the machine',
+    'RUN --network=host true': 'the build needs `--network host`',
 }
 
 
