@@ -486,7 +486,7 @@ def test_a_server_takes_over_a_directory_of_the_first_release(tmp_path):
         released('wait', '--for=condition=Ready', 'pod/bare')
         released('cluster', 'down')
         shutil.copy(km1.home / '.kubeling' / 'kubeconfig', km1.home / 'old')
-        cluster.start(km1, 'kctl', 'server')
+        cluster.start(km1, 'kctl', 'server', '--data-dir', '.kubeling')
         cluster.ready(km1)
         assert released('--kubeconfig', 'old', 'get', 'nodes', '-o', 'name') == 'node/node-1\n'
         until('the pod', lambda: 'listening' in cluster.kctl(km1, 'logs', 'bare', check=False))

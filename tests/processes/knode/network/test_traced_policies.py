@@ -95,11 +95,11 @@ async def test_a_pod_without_egress_answers_its_clients(hosts):
 async def test_a_pod_turns_away_the_programs_of_the_machine_that_it_does_not_admit(hosts):
     friend = int(IPV4.address('127.9.0.1'))
     await files_of(hosts).update({OTHER: frozenset({Permit(((friend, friend),))})}, {})
-    pod = hosts.pod(FIRST_CLIENTS, address=OTHER)
+    pod = hosts.pod(FIRST_CLIENTS, address=OTHER, gateway='10.244.1.1')
     assert pod.stdout.readline() == 'listening\n'
     output = hosts.python(hosts.machine, '-ISc', FROM_MACHINE).stdout.read()
     assert output.splitlines() == ['Connection reset by peer', "b''"]
-    assert pod.stdout.read().split() == ['127.9.0.1'] * 3
+    assert pod.stdout.read().split() == ['10.244.1.1'] * 3
 
 
 async def test_damaged_rules_permit_nothing_and_only_their_own_node_removes_them(hosts):
