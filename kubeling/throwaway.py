@@ -51,10 +51,13 @@ from kubeling.gaps import TEST_CLUSTERS, GapReport, new_collection
 from kubeling.guard import children
 from kubeling.guard.discovery import find_own_cluster, servers_in, without_servers
 from kubeling.guard.own import ALLOW_VARIABLE
+from kubeling.guard.variables import with_guard
 
 MARK = 'KUBELING_RUN_DIR'
 """The environment variable that identifies the command's processes, also those whose parent has exited."""
 GRACE_S = 5.0
+_HOME = 'home'
+"""The command's home folder, if the user's has a kubeconfig."""
 _REMEDY = f'Let it load the kubeconfig of KUBECONFIG, or set {ALLOW_VARIABLE}=1. See `kctl help own-cluster`.'
 
 
@@ -112,11 +115,13 @@ class Throwaway:
         variables = environment.child_environment(Path(ready['kubeconfig'])) | own
         found = without_servers(find_own_cluster(os.environ), servers_in(ready['kubeconfig']))
         self._own = found._replace(report=str(self._folder / 'refused'))
-        return children.with_guard(variables, self._own) if found.servers else variables
+        if not found.servers or variables.get(ALLOW_VARIABLE):
+            return variables
+        return children.with_other_home(with_guard(variables, self._own), self._own, self._folder / _HOME)
 
     def check_command(self, argv: Sequence[str], variables: Mapping[str, str]) -> None:
         """Raise ClusterError if the command line selects the user's own cluster."""
-        named = self._own.named_by(argv, variables)
+        named = self._own.named_by(argv, os.environ)
         if named and not variables.get(ALLOW_VARIABLE):
             raise ClusterError(f'the command selects your own cluster: {named}. {_REMEDY}')
 
@@ -226,6 +231,7 @@ class Throwaway:
                 _stop(supervisors.of(Layout(self._folder), self._env).values(), signal.SIGKILL)
                 for node in self._folder.glob('node-*/'):
                     kill_pods(node, self._env)
+            children.keep_new_entries(self._folder / _HOME, Path.home())
             if self.logs and (self._folder / 'logs').exists():
                 for log in (self._folder / 'logs').iterdir():
                     shutil.copy(log, self.logs)

@@ -4,10 +4,15 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Mapping
 from typing import NoReturn
 
-from .connections import Guard, GuardHooks
+from .connections import Guard
+from .hooks import GuardHooks
 from .own import ALLOW_VARIABLE, GUARD_VARIABLE, OwnCluster
+from .variables import with_guard
+
+_OF_POD = ('KUBERNETES_SERVICE_HOST', 'KUBERNETES_SERVICE_PORT')
 
 
 def install() -> None:
@@ -20,5 +25,15 @@ def install() -> None:
             f'Kubeling refused {attempt}, because that is your own cluster. {ALLOW_VARIABLE}=1 allows it.'
         )
 
-    guard = Guard(own, refuse)
+    kubeconfig = os.environ.get('KUBECONFIG', os.devnull)
+
+    def make_harmless(environment: Mapping[str, str]) -> dict[str, str]:
+        if own.is_default_in(environment):
+            environment = {name: value for name, value in environment.items() if name not in _OF_POD}
+            environment |= {'KUBECONFIG': kubeconfig}
+            if own.is_default_in(environment):
+                refuse('a process with the default kubeconfig')
+        return with_guard(environment, own)
+
+    guard = Guard(own, refuse, make_harmless)
     GuardHooks(lambda: guard)

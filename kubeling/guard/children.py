@@ -1,35 +1,16 @@
-"""Passes the guard on to child processes, and reads what it has refused them."""
+"""Gives child processes a home folder and a default kubeconfig that are harmless, and reads their refusals."""
 
 from __future__ import annotations
 
 import json
 import os
+import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
-from kubeling.guard.own import GUARD_VARIABLE, OwnCluster, default_kubeconfig
+from kubeling.guard.own import OwnCluster, default_kubeconfig
 
-STARTUP = str(Path(__file__).with_name('startup'))
-NAMES = (GUARD_VARIABLE, 'PYTHONPATH')
-"""The variables that carry the guard."""
 _REPORT_AND_FAIL = 'echo "$1" >> "$2"; echo "Kubeling refused $1" >&2; exit 1'
-
-
-def with_guard(environment: Mapping[str, str], own: OwnCluster) -> dict[str, str]:
-    """An environment in which Python refuses the user's own cluster."""
-    plain = without_guard(environment)
-    path = os.pathsep.join(filter(None, (STARTUP, plain.get('PYTHONPATH'))))
-    return plain | {GUARD_VARIABLE: own.to_json(), 'PYTHONPATH': path}
-
-
-def without_guard(environment: Mapping[str, str]) -> dict[str, str]:
-    plain = {name: value for name, value in environment.items() if name != GUARD_VARIABLE}
-    folders = plain.get('PYTHONPATH', '').split(os.pathsep)
-    if folders == [STARTUP]:
-        del plain['PYTHONPATH']
-    elif STARTUP in folders:
-        plain['PYTHONPATH'] = os.pathsep.join(folder for folder in folders if folder != STARTUP)
-    return plain
 
 
 def with_other_home(environment: Mapping[str, str], own: OwnCluster, home: Path) -> dict[str, str]:
@@ -46,6 +27,19 @@ def with_other_home(environment: Mapping[str, str], own: OwnCluster, home: Path)
         if not os.path.lexists(link):
             link.symlink_to(environment['KUBECONFIG'] if os.path.realpath(entry) in own.files else entry.absolute())
     return {**environment, 'HOME': str(home)}
+
+
+def keep_new_entries(home: Path, real: Path) -> None:
+    """Copy to the real home folder what a command has put into that of `with_other_home`. Raises OSError."""
+    for entry in (*home.iterdir(), *home.glob('.kube/*')) if home.exists() else ():
+        name = entry.relative_to(home)
+        target = real / name
+        if str(name) in {'.kube', '.kube/config'} or (entry.is_symlink() and os.path.lexists(target)):
+            continue
+        if entry.is_dir() and not entry.is_symlink():
+            shutil.copytree(entry, target, symlinks=True, dirs_exist_ok=True)
+        elif entry.is_file() or (entry.is_symlink() and entry.readlink() != target):
+            shutil.copy2(entry, target, follow_symlinks=False)
 
 
 def write_dead_end(path: Path, report: str) -> None:

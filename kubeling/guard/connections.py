@@ -1,12 +1,12 @@
 """Refuses the connections of this process to the user's own cluster, below all client libraries.
 
-Python's audit events show each lookup, connection and new process. Three ways pass no such event, and are wrapped:
+Python's audit events show each lookup and connection. Three ways pass no such event, and are wrapped:
 
 - uvloop looks up names and connects in C.
 - A client's pool may have a connection that was opened without the guard.
 - A TLS connection may lead through a proxy, or to an address from another resolver. Its server name tells where.
 
-The guard sends nothing, and looks up no name.
+The guard sends nothing. It looks up a name only when the guarded code does.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import sys
 from collections.abc import Callable, Mapping
 from typing import Any, NoReturn
 
-from .own import ALLOW_VARIABLE, Endpoint, OwnCluster, is_on_this_machine, normal_host
+from .own import Endpoint, OwnCluster, is_on_this_machine, normal_host
 
 _WRAPPERS = '_kubeling_wrappers'
 
@@ -25,10 +25,21 @@ _WRAPPERS = '_kubeling_wrappers'
 class Guard:
     """The checks for one `OwnCluster`. Each returns if it has no objection."""
 
-    def __init__(self, own: OwnCluster, refuse: Callable[[str], NoReturn]) -> None:
-        """refuse: raises an error. Its argument is a phrase such as "a connection to …"."""
+    def __init__(
+        self,
+        own: OwnCluster,
+        refuse: Callable[[str], NoReturn],
+        make_harmless: Callable[[Mapping[str, str]], dict[str, str]],
+    ) -> None:
+        """refuse: raises an error. Its argument is a phrase such as "a connection to …".
+
+        make_harmless:  gives the environment for a new process in place of the one that it would get.
+        """
         self.own = own
-        self._refuse = refuse
+        self.refuse = refuse
+        self.make_harmless = make_harmless
+        self._leading = {server: server for server in own.servers}
+        """The server to which each refused endpoint leads."""
         self._ports = {server.port for server in own.servers}
         self._remote = {server.host: server for server in own.servers if not is_on_this_machine(server.host)}
         """The servers that TLS can tell by their names. It has no port, and test clusters are on this machine too."""
@@ -37,9 +48,23 @@ class Guard:
         if not (isinstance(host, (str, bytes)) and str(port).isdigit()):
             return
         endpoint = Endpoint(normal_host(host), int(str(port)))
-        if endpoint in self.own.servers:
-            self._refuse(f'a connection to {self.own.describe(endpoint)}')
-        self._remote.pop(endpoint.host, None)  # the host has another server, so its name no longer tells
+        if endpoint in self._leading:
+            self.refuse(f'a connection to {self.own.describe(self._leading[endpoint])}')
+        if endpoint.host in self._remote:
+            self._tell_by_address(self._remote.pop(endpoint.host))
+
+    def _tell_by_address(self, server: Endpoint) -> None:
+        """Refuse the ways to a server in place of its name, which another server of its host has too."""
+        import socket  # noqa: PLC0415 — the caller has imported it
+
+        self._leading |= dict.fromkeys(self.own.proxies, server)
+        try:
+            found = socket.getaddrinfo(server.host, None, type=socket.SOCK_STREAM)
+        except OSError:  # then the name has to tell
+            self._remote[server.host] = server
+            return
+        for same_host in (one for one in self.own.servers if one.host == server.host):
+            self._leading |= {Endpoint(normal_host(str(one[4][0])), same_host.port): same_host for one in found}
 
     def check_peer(self, connection: Any) -> None:
         try:
@@ -52,7 +77,7 @@ class Guard:
     def check_tls(self, server_name: str | None) -> None:
         server = self._remote.get(normal_host(server_name)) if self._remote and server_name else None
         if server:
-            self._refuse(f'a request to {self.own.describe(server)}')
+            self.refuse(f'a request to {self.own.describe(server)}')
 
     def check_command(self, arguments: Any, environment: Mapping[Any, Any] | None, cwd: Any = None) -> None:
         is_one_word = isinstance(arguments, (str, bytes, os.PathLike))
@@ -61,7 +86,7 @@ class Guard:
             argv, environment_as_text(os.environ if environment is None else environment), os.fsdecode(cwd or '')
         )
         if named:
-            self._refuse(f'the command {os.path.basename(argv[0].split()[0])} with {named}')
+            self.refuse(f'the command {os.path.basename(argv[0].partition(" ")[0])} with {named}')
 
 
 Current = Callable[[], 'Guard | None']
@@ -88,33 +113,17 @@ def wrap(owner: object, name: str, wrapper: Callable[..., Any]) -> None:
     setattr(owner, name, call)
 
 
-class GuardHooks:
-    """Shows the connections and commands of this process to the current guard. Python cannot remove an audit hook."""
+class ConnectionHooks:
+    """Shows the connections of this process to the current guard."""
 
     def __init__(self, current: Current) -> None:
-        self._current = current
-        handlers: dict[str, Callable[..., None]] = {
-            'socket.__new__': lambda *_: self.wrap_libraries(),
+        self._guard = current
+        self.events: dict[str, Callable[..., None]] = {
             'socket.getaddrinfo': self._on_lookup,
             'socket.connect': self._on_connect,
-            'subprocess.Popen': lambda _, argv, cwd, environment: self._on_command(argv, environment, cwd),
-            'os.exec': lambda _, argv, environment: self._on_command(argv, environment),
-            'os.posix_spawn': lambda _, argv, environment: self._on_command(argv, environment),
-            'os.system': lambda line: self._on_command(line, None),
         }
 
-        def audit(event: str, args: tuple[Any, ...]) -> None:
-            if event in handlers:
-                handlers[event](*args)
-
-        sys.addaudithook(audit)
-
-    def _guard(self) -> Guard | None:
-        guard = self._current()
-        return None if guard is None or os.environ.get(ALLOW_VARIABLE) else guard
-
     def wrap_libraries(self) -> None:
-        """Wrap the libraries that have been imported. Importing them here would slow down every child process."""
         ssl = sys.modules.get('ssl')
         for name, method in (('SSLSocket', 'send'), ('SSLSocket', 'write'), ('SSLObject', 'write')):
             wrap(getattr(ssl, name, None), method, self._write_tls)
@@ -139,11 +148,6 @@ class GuardHooks:
             except Exception:
                 connecting.close()  # callers do that only after an OSError
                 raise
-
-    def _on_command(self, argv: object, environment: Mapping[Any, Any] | None, cwd: object = None) -> None:
-        guard = self._guard()
-        if guard:
-            guard.check_command(argv, environment, cwd)
 
     def _write_tls(self, write: Callable[..., int], connection: Any, *args: Any, **options: Any) -> int:
         guard = self._guard()

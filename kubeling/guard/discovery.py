@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import lru_cache
 from typing import Any
@@ -16,16 +15,18 @@ from kubeling.guard.own import (
     GUARD_VARIABLE,
     Endpoint,
     OwnCluster,
+    content_of,
     default_kubeconfig,
     endpoint_of,
     is_on_this_machine,
     kubeconfig_files,
+    server_lines,
 )
 
 API_NAMES = ('kubernetes', 'kubernetes.default', 'kubernetes.default.svc', 'kubernetes.default.svc.cluster.local')
 """The names under which a pod knows its API server."""
 POD = 'the pod of this process'
-_SERVER_LINE = re.compile(rb'server["\']?\s*:\s*["\']?([\x21\x23-\x26\x28-\x2b\x2d-\x7a]+)')
+_PROXY_VARIABLES = ('https_proxy', 'http_proxy', 'all_proxy')
 
 
 def find_own_cluster(*environments: Mapping[str, str]) -> OwnCluster:
@@ -33,19 +34,31 @@ def find_own_cluster(*environments: Mapping[str, str]) -> OwnCluster:
     found = [OwnCluster.from_json(one[GUARD_VARIABLE]) for one in environments if one.get(GUARD_VARIABLE)]
     for environment in environments:
         for path in dict.fromkeys([default_kubeconfig(environment), *kubeconfig_files(environment)]):
-            servers = servers_in(path)
-            found.append(OwnCluster(dict.fromkeys(servers, path), frozenset([path] if servers else [])))
+            servers, proxies = _servers_of(content_of(path))
+            found.append(OwnCluster(dict.fromkeys(servers, path), frozenset([path] if servers else []), '', proxies))
         found.append(OwnCluster(dict.fromkeys(_servers_of_pod(environment), POD), frozenset()))
-    return merged(found)
+    own = merged(found)
+    if all(is_on_this_machine(server.host) for server in own.servers):
+        return own
+    urls = (
+        one.get(spelling, '') for one in environments for name in _PROXY_VARIABLES for spelling in (name, name.upper())
+    )
+    return own._replace(proxies=own.proxies | _endpoints(urls))
+
+
+def _endpoints(urls: Iterable[object]) -> frozenset[Endpoint]:
+    return frozenset(filter(None, (endpoint_of(str(url)) for url in urls if url)))
 
 
 def merged(parts: Iterable[OwnCluster]) -> OwnCluster:
     servers: dict[Endpoint, str] = {}
     files: set[str] = set()
+    proxies: set[Endpoint] = set()
     for part in parts:
+        proxies |= part.proxies
         servers |= part.servers
         files |= part.files
-    return OwnCluster(servers, frozenset(files))
+    return OwnCluster(servers, frozenset(files), '', frozenset(proxies))
 
 
 def without_servers(own: OwnCluster, exempt: Collection[Endpoint]) -> OwnCluster:
@@ -56,25 +69,19 @@ def without_servers(own: OwnCluster, exempt: Collection[Endpoint]) -> OwnCluster
 
 
 def servers_in(path: str) -> tuple[Endpoint, ...]:
-    """The servers of a kubeconfig. A file that cannot be read has none for a client either."""
-    if not os.path.isfile(path):  # reading a pipe would take its content from the client
-        return ()
-    try:
-        with open(path, 'rb') as file:
-            return _servers_of(file.read())
-    except OSError:
-        return ()
+    return _servers_of(content_of(path))[0]
 
 
 @lru_cache(16)
-def _servers_of(content: bytes) -> tuple[Endpoint, ...]:
+def _servers_of(content: bytes) -> tuple[tuple[Endpoint, ...], frozenset[Endpoint]]:
+    """The servers of a kubeconfig, and their proxies."""
     try:
         clusters = [entry['cluster'] for entry in goyaml.load(content)['clusters']]
         urls = [url for cluster in clusters for url in _urls_of(cluster)]
+        proxies = _endpoints(cluster.get('proxy-url') for cluster in clusters)
     except (*goyaml.ERRORS, AttributeError, KeyError, TypeError):
-        # Some client may be more lenient than we are. Without its NUL bytes, a URL in UTF-16 is ASCII.
-        urls = [url.decode() for url in _SERVER_LINE.findall(content.replace(b'\0', b''))]
-    return tuple(filter(None, (endpoint_of(str(url)) for url in urls)))
+        urls, proxies = server_lines(content), frozenset()  # some client may be more lenient than we are
+    return tuple(filter(None, (endpoint_of(str(url)) for url in urls))), proxies
 
 
 def _urls_of(cluster: Mapping[str, Any]) -> Iterator[str]:
@@ -82,6 +89,8 @@ def _urls_of(cluster: Mapping[str, Any]) -> Iterator[str]:
     yield cluster['server']
     if server and is_on_this_machine(server.host) and cluster.get('proxy-url'):
         yield cluster['proxy-url']  # a tunnel, at whose other end the server has that local address
+    if server and not is_on_this_machine(server.host) and cluster.get('tls-server-name'):
+        yield join_address(cluster['tls-server-name'], server.port)
     for extension in cluster.get('extensions') or ():
         if extension['name'] == EXTENSION:
             yield from extension['extension']['servers']

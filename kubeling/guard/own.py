@@ -7,7 +7,7 @@ import ipaddress
 import json
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
@@ -18,8 +18,12 @@ ALLOW_VARIABLE = 'KUBELING_ALLOW_OWN_CLUSTER'
 LOCALHOST = 'localhost'
 _SAME_AS_LOCALHOST = {'127.0.0.1', '::1', '0.0.0.0', '::'}  # noqa: S104 — as a destination it means localhost
 _PORTS = {'http': 80, 'https': 443, 'socks5': 1080}
-_KUBECONFIG_OPTION = re.compile(r'(?i)kube-?config[=\s]+["\']?([^\s"\';]+)')
-_SERVER_ARGUMENT = re.compile(r'(?:^|\s|-(?:s|server|master|kube-apiserver)=)["\']?(https?://[^\s"\';]+)')
+_KUBECONFIG_OPTION = re.compile(r'(?is)[\w.-]*kube-?config(?:=(.*))?')
+_SERVER_ARGUMENT = re.compile(r'(?:-?-(?:s|server|master|kube-apiserver)=?)?(https?://\S+)')
+_WITHOUT_VARIABLE = re.compile(
+    r'(?:^|[\s/])(?:env\s+(?:-i|-|--ignore-environment)|(?:unset|-u|--unset)[\s=]?KUBECONFIG|KUBECONFIG=)(?:\s|$)'
+)
+_SERVER_LINE = re.compile(rb'server["\']?\s*:\s*["\']?([\x21\x23-\x26\x28-\x2b\x2d-\x7a]+)')
 
 
 class Endpoint(NamedTuple):
@@ -41,6 +45,10 @@ def normal_host(host: str | bytes) -> str:
         return text
     text = str(getattr(address, 'ipv4_mapped', None) or address)
     return LOCALHOST if text in _SAME_AS_LOCALHOST else text
+
+
+def _is_address(host: str) -> bool:
+    return host == LOCALHOST or ':' in host or re.fullmatch(r'\d+(\.\d+){3}', host) is not None
 
 
 def is_on_this_machine(host: str) -> bool:
@@ -73,6 +81,40 @@ def _real_path(path: str, environment: Mapping[str, str], cwd: str = '') -> str:
     return os.path.realpath(os.path.join(cwd, expanded))
 
 
+def content_of(path: str) -> bytes:
+    """A kubeconfig's content. A file that cannot be read has none for a client either."""
+    if not os.path.isfile(path):  # reading a pipe would take its content from the client
+        return b''
+    try:
+        with open(path, 'rb') as file:
+            return file.read()
+    except OSError:
+        return b''
+
+
+def server_lines(content: bytes) -> list[str]:
+    """The URLs of a kubeconfig, found without parsing it. Without its NUL bytes, a URL in UTF-16 is ASCII."""
+    return [url.decode() for url in _SERVER_LINE.findall(content.replace(b'\0', b''))]
+
+
+def _readings(argv: Sequence[str]) -> Iterator[Sequence[str]]:
+    """A command's words, and the words of each that a shell could take as a line."""
+    yield argv
+    for word in argv:
+        if re.search(r'(?i)kube-?config|https?://', word) and re.search(r'[\s;&|(\'"]', word):
+            import shlex  # noqa: PLC0415 — every guarded child would pay for it
+
+            line = shlex.shlex(word, posix=True, punctuation_chars=True)
+            line.whitespace_split = True
+            line.commenters = ''
+            try:
+                words = list(line)
+            except ValueError:  # a quote is not closed, as in a here-document
+                words = re.split(r'[\s;&|()\'"]+', word)
+            if words != [word]:
+                yield from _readings(words)
+
+
 class OwnCluster(NamedTuple):
     """What the code under test must not reach."""
 
@@ -82,16 +124,20 @@ class OwnCluster(NamedTuple):
     """The real paths of the kubeconfigs that name these servers."""
     report: str = ''
     """The file to which child processes append what they were refused, one line each."""
+    proxies: frozenset[Endpoint] = frozenset()
+    """The proxies through which a client may reach a server on another machine."""
 
     def to_json(self) -> str:
         servers = [[*endpoint, source] for endpoint, source in self.servers.items()]
-        return json.dumps({'servers': servers, 'files': sorted(self.files), 'report': self.report})
+        others = {'files': sorted(self.files), 'report': self.report, 'proxies': sorted(self.proxies)}
+        return json.dumps({'servers': servers, **others})
 
     @classmethod
     def from_json(cls, text: str) -> OwnCluster:
         given = json.loads(text)
         servers = {Endpoint(host, port): source for host, port, source in given['servers']}
-        return cls(servers, frozenset(given['files']), given['report'])
+        proxies = frozenset(Endpoint(*proxy) for proxy in given['proxies'])
+        return cls(servers, frozenset(given['files']), given['report'], proxies)
 
     def report_refusal(self, attempt: str) -> None:
         """Tell the test's process what this one was refused."""
@@ -106,16 +152,30 @@ class OwnCluster(NamedTuple):
         """Whether a client with this environment would choose one of the servers."""
         of_pod = normal_host(environment.get('KUBERNETES_SERVICE_HOST', ''))
         is_in_pod = any(endpoint.host == of_pod != LOCALHOST for endpoint in self.servers)
-        return is_in_pod or not self.files.isdisjoint(kubeconfig_files(environment))
+        return is_in_pod or any(map(self._is_in, kubeconfig_files(environment)))
+
+    def _is_in(self, path: str) -> bool:
+        """Whether a file is one of the kubeconfigs, or a copy with one of the servers."""
+        return path in self.files or any(endpoint_of(url) in self.servers for url in server_lines(content_of(path)))
+
+    def may_be_behind(self, peer: Endpoint) -> bool:
+        """Whether a connection to this address may lead to a server. A name may have had any address."""
+        named = (one for one in (*self.servers, *self.proxies) if not _is_address(one.host))
+        return peer in self.servers or peer in self.proxies or any(one.port == peer.port for one in named)
 
     def named_by(self, argv: Sequence[str], environment: Mapping[str, str], cwd: str = '') -> str:
         """The kubeconfig or server that a command line selects; empty if it selects none of these."""
-        line = ' '.join(argv)
-        for option in _KUBECONFIG_OPTION.findall(line):
-            for path in option.split(os.pathsep):
-                if _real_path(path, environment, cwd) in self.files:
-                    return f'the kubeconfig {path}'
-        for endpoint in filter(None, map(endpoint_of, _SERVER_ARGUMENT.findall(line))):
-            if endpoint in self.servers:
-                return self.describe(endpoint)
-        return ''
+        for words in _readings(argv):
+            for word, following in zip(words, [*words[1:], '']):  # noqa: B905 — Python 3.9 reads this file
+                option = _KUBECONFIG_OPTION.fullmatch(word)
+                for path in (following if option[1] is None else option[1]).split(os.pathsep) if option else ():
+                    if self._is_in(_real_path(path, environment, cwd)):
+                        return f'the kubeconfig {path}'
+                url = _SERVER_ARGUMENT.fullmatch(word)
+                endpoint = endpoint_of(url[1]) if url else None
+                if endpoint is not None and endpoint in self.servers:
+                    return self.describe(endpoint)
+        line = re.sub(r'[;&|()\'"]', ' ', ' '.join(argv).replace('="', '=').replace("='", '='))
+        removal = _WITHOUT_VARIABLE.search(line)
+        is_lost = removal and not re.search(r'KUBECONFIG=\S', line[removal.end() :])
+        return 'the default kubeconfig' if is_lost and default_kubeconfig(environment) in self.files else ''

@@ -9,8 +9,6 @@ import atexit
 import inspect
 import logging
 import os
-import shlex
-import subprocess
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
@@ -18,14 +16,15 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import NoReturn
 from weakref import WeakKeyDictionary
 
 from kubeling.cluster.access.environment import child_environment, set_variables
-from kubeling.guard import children
-from kubeling.guard.connections import Guard, GuardHooks, environment_as_text, wrap
+from kubeling.guard import children, variables
+from kubeling.guard.connections import Guard, wrap
 from kubeling.guard.discovery import find_own_cluster, merged, servers_in, without_servers
-from kubeling.guard.own import ALLOW_VARIABLE, OwnCluster
+from kubeling.guard.hooks import GuardHooks
+from kubeling.guard.own import ALLOW_VARIABLE, Endpoint, OwnCluster
 from kubeling.testing import other_programs, sockets
 from kubeling.testing.beside import fail_operator, with_advice
 from kubeling.testing.errors import OwnClusterRefused, own_cluster_message, users_line
@@ -131,10 +130,11 @@ def _current() -> Guard | None:
 
 
 def _without_test_clusters(own: OwnCluster) -> OwnCluster:
-    if not own.servers:
-        return own
-    kubeconfigs = (str(block.kubeconfig) for block in _state.blocks if block.kubeconfig)
-    return without_servers(own, {server for path in kubeconfigs for server in servers_in(path)})
+    return without_servers(own, _test_servers()) if own.servers else own
+
+
+def _test_servers() -> set[Endpoint]:
+    return {server for block in _state.blocks if block.kubeconfig for server in servers_in(str(block.kubeconfig))}
 
 
 def _update() -> None:
@@ -144,27 +144,28 @@ def _update() -> None:
         own = own._replace(report=str(_folder() / _REPORT))
         if _state.guard is None or _state.guard.own != own:
             _hooks().wrap_libraries()
-            wrap(subprocess.Popen, '__init__', _start_process)
-            wrap(os, 'system', _start_shell)
             wrap(threading.Thread, 'start', _start_thread)
-            _state.guard = Guard(own, _refuse)
-            set_variables(children.with_guard(os.environ, own), children.NAMES)
+            _state.guard = Guard(own, _refuse, partial(_safe_environment, own=own))
+            set_variables(variables.with_guard(os.environ, own), variables.NAMES)
             _cut_open_connections()
     elif _state.guard:
         _state.guard = None
-        set_variables(children.without_guard(os.environ) | _inherited(), children.NAMES)
+        set_variables(variables.without_guard(os.environ) | _inherited(), variables.NAMES)
 
 
 @cache
 def _hooks() -> GuardHooks:
+    from multiprocessing.context import ForkServerProcess  # noqa: PLC0415 — only if the user has a cluster
+
     _inherited()
+    ForkServerProcess._Popen = staticmethod(partial(_start_worker, ForkServerProcess._Popen))  # type: ignore[attr-defined]
     return GuardHooks(_current)
 
 
 @cache
 def _inherited() -> dict[str, str]:
     """The variables of a guard that the parent of this process has given it."""
-    return {name: os.environ[name] for name in children.NAMES} if os.environ.keys() >= {*children.NAMES} else {}
+    return {name: os.environ[name] for name in variables.NAMES} if os.environ.keys() >= {*variables.NAMES} else {}
 
 
 def _folder() -> Path:
@@ -183,11 +184,11 @@ def _close_in(pid: int, cleanup: ExitStack) -> None:
 
 
 def _cut_open_connections() -> None:
-    """End the connections that a client has kept, so that its next request needs a new one."""
+    """End the kept connections that may lead to the user's cluster. A client's next request needs a new one."""
     own = own_cluster()
     if own:
         for connection in sockets.connections():
-            if connection.peer in own.servers:
+            if own.may_be_behind(connection.peer) and connection.peer not in _test_servers():
                 connection.cut()
 
 
@@ -214,27 +215,14 @@ def _safe_environment(environment: Mapping[str, str], own: OwnCluster) -> dict[s
         # A thread that has outlived its test must not get the cluster of a later one.
         running = [block.kubeconfig for block in _state.blocks if block.kubeconfig and _state.guard]
         environment = child_environment(running[-1] if running else _folder() / 'kubeconfig', environment)
-    return children.with_guard(environment, own)
+    return variables.with_guard(environment, own)
 
 
-def _start_process(start: Callable[..., None], process: object, *args: Any, **options: Any) -> None:
-    own = own_cluster()
-    given = options.get('env')
-    environment = environment_as_text(os.environ if given is None else given) if own else {}
-    if own and not environment.get(ALLOW_VARIABLE) and (safe := _safe_environment(environment, own)) != environment:
-        options['env'] = safe
-    start(process, *args, **options)
+def _start_worker(from_server: Callable[[object], object], worker: object) -> object:
+    """Start a worker of `forkserver` as `spawn` does, since a fork of the server has that one's old environment."""
+    from multiprocessing.popen_spawn_posix import Popen  # noqa: PLC0415 — few tests have workers
 
-
-def _start_shell(system: Callable[[str], int], command: str | bytes) -> int:
-    own = own_cluster()
-    line = os.fsdecode(command)
-    if own:
-        safe = _safe_environment(os.environ, own)
-        removed = ''.join(f'unset {name}; ' for name in os.environ.keys() - safe.keys())
-        changed = ''.join(f'export {name}={shlex.quote(value)}; ' for name, value in safe.items() - os.environ.items())
-        line = f'{removed}{changed}{line}'
-    return system(line)
+    return Popen(worker) if own_cluster() else from_server(worker)  # type: ignore[arg-type]
 
 
 def command_environment(

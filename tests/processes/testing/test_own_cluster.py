@@ -399,7 +399,7 @@ def test_the_command_of_kctl_cluster_run_is_guarded_too(project):
     project.write({'mine.py': CLIENTS['urllib'], 'sender.py': SENDER.replace('sys.stdin.read()', '')})
     run = ('cluster', 'run', '--pods=simulated', '--nodes=1', '--')
     python = sys.executable
-    done = project.kctl(*run, python, 'sender.py', 'way-run', '~/.kube/config')
+    done = project.kctl(*run, python, 'sender.py', 'way-run', str(project.kubeconfig))
     assert (done.returncode, project.own.requests) == (122, []), done.stdout
     assert 'by the process sender.py' in done.stdout
     done = project.kctl(*run, python, 'sender.py', 'meant-run', '~/.kube/config', **{ALLOW_VARIABLE: '1'})

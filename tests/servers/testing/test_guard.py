@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import shlex
 import socket
 import ssl
 import sys
@@ -74,6 +75,12 @@ def test_the_default_file_counts_beside_those_of_the_variable_and_a_pipe_is_not_
         ('kubectl -s https://work.invalid:443 get pods', True),
         ('kubectl --server=https://work.invalid get pods', True),
         ('curl https://work.invalid/api', True),
+        ('env -u KUBECONFIG kubectl get pods', True),
+        ('/usr/bin/env -i kubectl get pods', True),
+        ('unset KUBECONFIG; kubectl get pods', True),
+        ('KUBECONFIG= kubectl get pods', True),
+        ('env -i KUBECONFIG=/other kubectl get pods', False),
+        ('KUBECONFIG="/other" kubectl get pods', False),
         ('curl https://work.invalid:8443/api', False),
         ('kubectl --kubeconfig /home/ada/.kube/config.test get pods', False),
         ('cp /home/ada/.kube/config copy', False),
@@ -82,7 +89,8 @@ def test_the_default_file_counts_beside_those_of_the_variable_and_a_pipe_is_not_
 )
 def test_a_command_line_is_refused_only_if_it_selects_the_cluster(line, is_refused):
     own = OwnCluster({Endpoint('work.invalid', 443): 'the file'}, frozenset({'/home/ada/.kube/config'}))
-    assert bool(own.named_by(line.split(), {'HOME': '/home/ada'}, '/home/ada')) == is_refused
+    for argv in (shlex.split(line), ['sh', '-c', line]):
+        assert bool(own.named_by(argv, {'HOME': '/home/ada'}, '/home/ada')) == is_refused
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from pathlib import Path
 import pytest
 
 from kubeling.cluster.access.environment import CLUSTER_VARIABLES
-from kubeling.guard.children import without_guard
+from kubeling.guard.variables import without_guard
 from scripts.lab.localcluster import OFFLINE
 from tests.support.paths import ROOT
 

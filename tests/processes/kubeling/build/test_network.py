@@ -13,7 +13,8 @@ pytestmark = pytest.mark.needs('root', 'busybox')
 MACHINE = """
 import socket, subprocess, sys, threading, dns.message, dns.rrset
 from http.server import HTTPServer, BaseHTTPRequestHandler
-for line in 'ip link set lo up', 'ip address add 198.51.100.1/32 dev lo', f'mount --bind {sys.argv[1]} /etc/resolv.conf':
+for line in 'ip link set lo up', 'ip address add 198.51.100.1/32 dev lo', \\
+        f'mount -o bind {sys.argv[1]} /etc/resolv.conf':
     subprocess.run(['busybox', *line.split()], check=True)
 class Page(BaseHTTPRequestHandler):
     def do_GET(self):
