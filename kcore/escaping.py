@@ -49,5 +49,4 @@ def raw() -> Iterator[None]:
 def _escaping(stream: TextIO) -> TextIO:
     if not isinstance(stream, io.TextIOWrapper):  # None, if the descriptor is closed
         return stream
-    encoding, errors, by_line = stream.encoding, stream.errors, stream.line_buffering
-    return EscapingStream(stream.detach(), encoding=encoding, errors=errors, line_buffering=by_line)
+    return EscapingStream(stream.detach(), stream.encoding, stream.errors, line_buffering=stream.line_buffering)

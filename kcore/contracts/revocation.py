@@ -6,9 +6,9 @@
 
 from __future__ import annotations
 
-import ssl
 from collections.abc import Iterable, Mapping
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
+from email.utils import parsedate_to_datetime
 from typing import Any
 
 from kcore.contracts.users import NODE_USER
@@ -41,6 +41,4 @@ def revokes(listed: Mapping[str, str], certificate: Mapping[str, Any] | None) ->
     subject = [pair for part in certificate['subject'] for pair in part]
     user = next((value for kind, value in subject if kind == 'commonName'), '')
     groups = (value for kind, value in subject if kind == 'organizationName')
-    return revoked(
-        listed, user, groups, datetime.fromtimestamp(ssl.cert_time_to_seconds(certificate['notBefore']), UTC)
-    )
+    return revoked(listed, user, groups, parsedate_to_datetime(certificate['notBefore']))

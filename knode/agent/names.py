@@ -6,7 +6,6 @@ import asyncio
 import socket
 from collections.abc import Awaitable, Callable
 from functools import partial
-from ipaddress import ip_address
 from pathlib import Path
 from typing import NoReturn
 
@@ -19,7 +18,7 @@ from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.leniency import SERVICE_KEY, is_lenient
 from kcore.contracts.nat64 import in_family
 from kcore.env.net import connect_or_close
-from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, families_of, family_of, ip_ranges, split_address
+from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, families_of, family_of, ip_address, ip_ranges, split_address
 from kcore.meta.addresses import cluster_ips
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, key_of, spec_of

@@ -14,10 +14,10 @@ import struct
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
-from ipaddress import ip_address
 from typing import NoReturn
 
-from kcore.ip import IPV4, family_of
+from kcore.env.readiness import ReadinessWatcher, watch_readable
+from kcore.ip import IPV4, family_of, ip_address
 from kcore.tasks import start_detached
 from knode.network.netns import spaces
 from knode.network.netns.features import Features, examine
@@ -126,12 +126,12 @@ class _Relay:
         self._answers = answers
         self._servers = servers
         self._dialled: dict[Flow, asyncio.Task[socket.socket | None]] = {}
-        self._flows: dict[Flow, socket.socket] = {}
+        self._flows: dict[Flow, tuple[socket.socket, ReadinessWatcher]] = {}
 
     async def run(self) -> NoReturn:
         loop = asyncio.get_running_loop()
-        loop.add_reader(self._outlet.queue.fileno(), self._on_packets)
-        loop.add_reader(self._outlet.datagrams, self._on_datagram)
+        watch_readable(self._outlet.queue.fileno(), self._on_packets)
+        watch_readable(self._outlet.datagrams, self._on_datagram)
         while True:
             client, address = await loop.sock_accept(self._outlet.listener)
             dialled = self._dialled.pop((address, client.getsockname()), None)
@@ -173,19 +173,18 @@ class _Relay:
     def _on_datagram(self) -> None:
         with suppress(OSError):  # a datagram may be lost
             data, [(_, _, original)], _, client = self._outlet.datagrams.recvmsg(CHUNK_BYTES, socket.CMSG_SPACE(16))
-            flow = client, (socket.inet_ntoa(original[4:8]), int.from_bytes(original[2:4]))
-            sock = self._flows[flow] = self._flows.pop(flow, None) or self._open(flow)
+            flow = client, (IPV4.unpack(original[4:8]), int.from_bytes(original[2:4]))
+            sock, _ = self._flows[flow] = self._flows.pop(flow) if flow in self._flows else self._open(flow)
             sock.send(data)
 
-    def _open(self, flow: Flow) -> socket.socket:
-        loop = asyncio.get_running_loop()
+    def _open(self, flow: Flow) -> tuple[socket.socket, ReadinessWatcher]:
         if len(self._flows) >= FLOWS_MAX:
-            with self._flows.pop(next(iter(self._flows))) as oldest:
-                loop.remove_reader(oldest)
+            oldest, watcher = self._flows.pop(next(iter(self._flows)))
+            watcher.close()
+            oldest.close()
         sock, server = self._socket_for(flow[1], socket.SOCK_DGRAM)
         sock.connect(server)
-        loop.add_reader(sock, self._on_answer, sock, *flow)
-        return sock
+        return sock, watch_readable(sock, partial(self._on_answer, sock, *flow))
 
     def _on_answer(self, sock: socket.socket, client: Endpoint, server: Endpoint) -> None:
         with suppress(OSError):  # a datagram may be lost

@@ -80,7 +80,8 @@ def _servers_of(content: bytes) -> tuple[tuple[Endpoint, ...], frozenset[Endpoin
         urls = [url for cluster in clusters for url in _urls_of(cluster)]
         proxies = _endpoints(cluster.get('proxy-url') for cluster in clusters)
     except (*goyaml.ERRORS, AttributeError, KeyError, TypeError):
-        urls, proxies = server_lines(content), frozenset()  # some client may be more lenient than we are
+        urls = server_lines(content)  # some client may be more lenient than we are
+        proxies = frozenset()
     return tuple(filter(None, (endpoint_of(str(url)) for url in urls))), proxies
 
 

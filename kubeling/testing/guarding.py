@@ -16,7 +16,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import cache, partial
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
 from weakref import WeakKeyDictionary
 
 from kubeling.cluster.access.environment import child_environment, set_variables
@@ -158,7 +158,8 @@ def _hooks() -> GuardHooks:
     from multiprocessing.context import ForkServerProcess  # noqa: PLC0415 — only if the user has a cluster
 
     _inherited()
-    ForkServerProcess._Popen = staticmethod(partial(_start_worker, ForkServerProcess._Popen))  # type: ignore[attr-defined]
+    process: Any = ForkServerProcess
+    process._Popen = staticmethod(partial(_start_worker, process._Popen))
     return GuardHooks(_current)
 
 

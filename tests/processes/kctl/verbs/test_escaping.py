@@ -1,10 +1,13 @@
 """Text that others wrote cannot rewrite the screen, unless the user asks for a raw format."""
 
 import json
+import os
 import subprocess
 import sys
 
 import pytest
+
+from scripts.lab.localcluster import OFFLINE
 
 HOSTILE = 'a\x1b[2J\x07\x9b\rz'
 SHOWN = r'a^[[2J\u0007\u009b\r'
@@ -23,7 +26,10 @@ def program(space):
 
     def run(*words):
         line = [sys.executable, '-m', 'kctl', '-n', meta['namespace'], *words]
-        return subprocess.run(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False).stdout.decode()
+        ran = subprocess.run(
+            line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=os.environ | OFFLINE, check=False
+        )
+        return ran.stdout.decode()
 
     return run
 
