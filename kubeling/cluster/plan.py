@@ -15,6 +15,7 @@ from kcore.contracts import simulation
 from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.contracts.private import api_address, node_capacity, pod_address
 from kcore.contracts.registry import NAMES_FOLDER
+from kcore.contracts.revocation import SERVER_GROUP
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.ip import ip_ranges, join_address
@@ -29,6 +30,7 @@ from kubeling.cluster.settings.layout import (
     KIND_API_PORT,
     LOCALHOST,
     Layout,
+    MachineLayout,
     Role,
     host_and_port,
 )
@@ -249,7 +251,7 @@ class ClusterPlan:
     @property
     def _group(self) -> str:
         """The group of all certificates that this machine issues to itself, by which they can be revoked."""
-        return ''
+        return SERVER_GROUP + self._layout.uid if isinstance(self._layout, MachineLayout) else ''
 
     @cached_property
     def _authority(self) -> Authority:

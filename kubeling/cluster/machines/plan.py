@@ -109,10 +109,6 @@ class AgentPlan(_MachinePlan):
 class ServerPlan(_MachinePlan):
     _keys = tuple(name for name in keys.FILES if not name.endswith('-bridge.crt'))
 
-    @property
-    def _group(self) -> str:
-        return revocation.SERVER_GROUP + self._layout.uid
-
     @cached_property
     def _roster(self) -> Roster:
         roster = Roster.load(self._layout, self._env)
