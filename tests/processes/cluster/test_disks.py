@@ -241,6 +241,7 @@ def test_all_three_servers_return_from_images_of_different_ages(clusters):
         km1, km2, km3 = c.servers
         images = {}
         for server in c.servers:
+            c.catch_up()
             images[server] = c.image(server)
             c.move_on()
         for server in c.servers:

@@ -25,6 +25,7 @@ from kubeling.packages import PACKAGES
 from scripts.chaos_runs.machines import Writer, failed, meanwhile
 from scripts.lab.cluster import LabCluster, until
 from scripts.lab.machines import ROOT, Lab
+from scripts.lab.waiting import until_sync
 from tests.support.clusters import IS_PRIVATE, MODE
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.needs('lab')]
@@ -320,7 +321,7 @@ def remove(s):
         until('the watch', lambda: watching.done() or (s.km1.home / 'watching').exists())
         remove_km3(s)
         assert watching.result() == '[200, 200, 200]\n'
-    until('all listeners to refuse km3', lambda: intrude() == '[401, 401, None]\n')
+    until_sync(intrude, lambda seen: seen == '[401, 401, None]\n', within_s=60, what='all listeners to refuse km3')
     answers = [machine.run(sys.executable, '-c', ASK_FOR_A_NAME).stdout.split() for machine in (s.km2, s.km3)]
     assert answers == [['1', '1'], []]
 

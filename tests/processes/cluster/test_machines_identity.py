@@ -6,6 +6,7 @@ import json
 import re
 import shutil
 import subprocess
+import sys
 import uuid
 from itertools import groupby
 
@@ -28,11 +29,17 @@ test -e /data/first || echo $run > /data/first
 while :; do echo $run $(cat /data/first) >> /journal/$0; sleep 0.2; done
 """
 """Each run of a container writes its own id, and that of the first run on its volume, to a journal outside."""
+MARK_AS_STARTED = """
+import pathlib, sys
+from kcore.env import Env
+from kubeling.cluster.directory import started
+started.add(pathlib.Path(sys.argv[1]), Env.real())
+"""
 
 
 class Site(LabCluster):
     def __init__(self, lab):
-        super().__init__(lab, QUICK)
+        super().__init__(lab, {**QUICK, 'KUBELING_POD_NETWORK': 'loopback'})  # for one hostPath on all machines
         self.journals = lab.folder / 'journals'
         self.journals.mkdir()
 
@@ -86,15 +93,20 @@ class Site(LabCluster):
         self.kctl(machine, 'cluster', 'down')
         self.processes[machine].wait()
 
-    def join(self, machine, server, role='agent'):
+    def join(self, machine, server, role='agent', *flags):
         option = '--join' if role == 'server' else '--server'
-        return self.up(machine, role, f'{option}=https://{server.name}:6443', '--token', self.token(server, role))
+        return self.up(
+            machine, role, f'{option}=https://{server.name}:6443', '--token', self.token(server, role), *flags
+        )
 
     def clone(self, original, *, keeps_id):
         """Boot a new machine with a copy of a machine's disk, as after a power cut."""
         copy = self.lab.machine()
         # A running machine replaces files meanwhile, which `cp` reports.
         subprocess.run(['cp', '-a', *original.home.glob('.kubeling*'), copy.home], check=False)
+        for folder in ('.kubeling', '.kubeling-agent'):  # a real copy has the same path, and so counts as started
+            if (copy.home / folder).exists():
+                copy.run(sys.executable, '-c', MARK_AS_STARTED, folder)
         if keeps_id:
             copy.run('hostname', original.name)
         else:
@@ -293,13 +305,13 @@ def test_machines_of_the_release_without_identities_start_with_their_data_and_jo
     for machine in (agent, server):
         site.down(machine)
     site.env['PYTHONPATH'] = str(ROOT)
-    site.up(server, 'server')
-    site.up(agent, 'agent')
+    site.up(server, 'server', '--data-dir=.kubeling')
+    site.up(agent, 'agent', '--data-dir=.kubeling-agent')
     assert site.await_run('db', 2) == written['db']
 
     site.down(agent)
     assert 'with another /etc/machine-id' in site.refused(site.clone(agent, keeps_id=False), 'agent')
     site.up(agent, 'agent')
-    site.join(absent, server)
+    site.join(absent, server, 'agent', '--data-dir=.kubeling-agent')
     assert {'db': site.await_run('db', 3), 'late': site.await_run('late', 2)} == written
     assert [node['metadata']['name'] for node in site.get(server, 'nodes')['items']] == ['km1', 'km2', 'km3']

@@ -102,9 +102,9 @@ def typed(original: LocalCluster, copy: LocalCluster, command: str) -> str:
 
 
 def check_strangers(original: LocalCluster, copy: LocalCluster) -> None:
-    """Each cluster has its own addresses, and refuses the credentials of the other."""
+    """A Service keeps its private address, and each cluster refuses the credentials of the other."""
     addresses = [one.kubectl('get', 'service/db', '-o=jsonpath={.spec.clusterIP}').stdout for one in (original, copy)]
-    assert addresses[0] != addresses[1]
+    assert addresses[0] == addresses[1]
     server = f'--server=https://127.0.0.1:{copy.port_base + 3}', f'--certificate-authority={copy.data}/pki/ca.crt'
     for one in (original, copy):
         certificate = f'--client-certificate={one.data}/pki/admin.crt', f'--client-key={one.data}/pki/admin.key'

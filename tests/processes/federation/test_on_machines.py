@@ -96,7 +96,8 @@ async def check_services(hub, sites, sockets):
     async def mismatches(attempt):
         wrong = []
         for name, addresses in targets.items():
-            client = with_prefix(ip[name], mapped[name]) if name in admitted else ''
+            source = ip['a'].rpartition('.')[0] + '.1' if IS_PRIVATE else with_prefix(ip[name], mapped[name])
+            client = source if name in admitted else ''
             probes = [((address, 80, protocol), client) for address in addresses for protocol in PROTOCOLS]
             unexported = (addresses[1], 81), (with_prefix(ip[name], mapped['b']), 80)
             probes += [((*server, protocol), '') for server in unexported for protocol in PROTOCOLS]

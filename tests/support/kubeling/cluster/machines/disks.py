@@ -143,13 +143,22 @@ class DiskLab(LabCluster):
             return True
         return False
 
+    def _log_ends(self):
+        env = Env.real()
+        with self.servers[0].network():
+            found = loops.run(overview.servers(load_machine(self.data(self.servers[0]), env), env))
+        return [status['last_index'] for status in found.stores.values()]
+
+    def catch_up(self):
+        """Wait until each store member has all writes so far. A majority acknowledges one before the others have it."""
+        end = max(self._log_ends())
+        until('the last write on all members', lambda: min(self._log_ends()) > end)
+
     def move_on(self):
         """Write until each server has saved that the others are past the present end of the log."""
         env = Env.real()
         layouts = [load_machine(self.data(server), env) for server in self.servers]
-        with self.servers[0].network():
-            statuses = loops.run(overview.servers(layouts[0], env)).stores.values()
-        end = max(status['last_index'] for status in statuses)
+        end = max(self._log_ends())
 
         def is_past(layout):
             marks = read_state(env.disk, layout.store_data(1) / PEER_HISTORIES)['marks']

@@ -33,4 +33,6 @@ def test_a_file_that_is_refused_while_it_is_unpacked_leaves_nothing(tmp_path, ba
     assert done.returncode == 1, done.stderr
     assert done.stderr.count('\n') == 1, done.stderr
     assert 'needs your consent' in done.stderr, done.stderr
-    assert os.listdir(tmp_path) == ['x.kubeling']
+    assert sorted(os.listdir(tmp_path)) == ['.local', 'x.kubeling']
+    left = {file.parent.name for file in (tmp_path / '.local').rglob('*') if file.is_file()}
+    assert left == {'started'}, 'only the record of the directory stays, until the next start'
