@@ -12,7 +12,8 @@ from kctl.verbs.lib.suggestions import HABITS, AdvisingGroup
 
 
 @pytest.fixture
-def said(capfd, monkeypatch):
+def said(capfd, monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)  # the checkout may hold the cluster of ./scripts/up
     monkeypatch.setenv('KUBECONFIG', '/none')
 
     def run(line):
