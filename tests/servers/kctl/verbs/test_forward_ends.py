@@ -26,8 +26,9 @@ async def gone_pod(reader, writer):
 
 
 @pytest.fixture
-async def forward(monkeypatch):
+async def forward(monkeypatch, tmp_path):
     """Runs the command, and connects to its first address. Returns the exit code and all addresses."""
+    monkeypatch.chdir(tmp_path)  # the checkout may hold the cluster of ./scripts/up
     loop = asyncio.get_running_loop()
     lines = asyncio.Queue()
     monkeypatch.setattr(port_forward, '_pod', lambda *_: (POD, None))
