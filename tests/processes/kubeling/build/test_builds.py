@@ -261,7 +261,9 @@ def test_a_command_reaches_no_abstract_socket_of_the_machine_if_the_kernel_can_p
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind('\0' + (name := f'kubeling-test-{os.getpid()}'))
         listener.listen()
-        log = project.run(*project.words(CONNECT.format(image=registry.image('small-python'), name=name)))
+        words = project.words(CONNECT.format(image=registry.image('small-python'), name=name))
+        own, log = project.run(*words), project.run(*words, '--no-cache', '--network', 'host')
+    assert f'  | {errno.ECONNREFUSED}' in own.splitlines()
     expected = errno.EPERM if scoped else 0
     if ids in {'single', TRACED}:  # the tracer gives a command names of its own
         expected = errno.ECONNREFUSED

@@ -57,12 +57,15 @@ def test_a_build_that_asks_for_namespaces_is_never_traced_instead(project):
 
 
 @pytest.mark.parametrize('ids', BOTH_SANDBOXES)
-def test_only_a_command_with_a_network_reaches_a_port_of_the_machine(project, registry):
+def test_only_a_command_with_the_machines_network_reaches_its_localhost(project, registry):
     with socket.create_server(('127.0.0.1', 0)) as listener:
         connect = f'python3 -c "import socket; socket.socket().connect({listener.getsockname()})"'
         text = f'FROM {registry.image("small-python")}\nRUN {connect}\nRUN --network=none {connect}'
-        log = project.run(*project.words(text), code=1)
+        own = project.run(*project.words(text), code=1)
+        log = project.run(*project.words(text), '--network', 'host', code=1)
+    assert 'error: Dockerfile:2: the command failed with exit code 1' in own
     assert 'error: Dockerfile:3: the command failed with exit code 1' in log
+    assert 'Connection refused' in own
     assert 'Connection refused' in log
 
 
