@@ -12,7 +12,7 @@ Use `start_detached` only where no `async with` block spans the task's lifetime:
 object with its own `start` and `close`. No group sees such a task's exception. So its owner awaits it or calls `stop`,
 or the task handles its own errors.
 
-Nothing else in the tree calls `asyncio.create_task` (a tidy test checks that).
+Nothing else above `Env` calls `asyncio.create_task` (a tidy test checks that).
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ from kclient.kubeconfig import load
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import outer_collection
 from kcore.env import Env
-from kcore.env.openfiles import raise_open_files
+from kcore.env.openfiles import client_descriptors
 from kcore.process import Ready
 from kcore.tasks import first
 from kingress.config import IngressConfig
@@ -22,12 +22,11 @@ from kingress.proxy.server import CONNECTIONS_MAX
 
 GRACE_S = 2.5
 """The time that requests in flight get at shutdown. The controller manager waits slightly longer."""
-SPARE_DESCRIPTORS = 256
 
 
 async def run(config: IngressConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled. Raises ConfigError."""
-    connections_max = min(CONNECTIONS_MAX, (raise_open_files() - SPARE_DESCRIPTORS) // 2)
+    connections_max = min(CONNECTIONS_MAX, client_descriptors() // 2)
     async with Client(load(config.kubeconfig, env), env, user_agent=f'kubeling-ingress/{config.identity}') as client:
         dialer = Dialer(env, client.config.servers, config.private_ranges, config.load_balancer_cidr, config.policy_dir)
         with closing(dialer):

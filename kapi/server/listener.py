@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import socket
 import ssl
 import sys
@@ -25,7 +24,7 @@ from kapi.server.http2 import Http2Connection, Shared
 from kapi.server.public_connection import PublicConnection, serve_on_its_connection
 from kapi.server.quick_connection import QuickConnection
 from kcore import routine, tasks
-from kcore.env import aiohttp_internals, common_port
+from kcore.env import accepting, aiohttp_internals, common_port
 from kcore.env.net import Acceptor, Incoming, Network
 from kcore.network.request_heads import HEAD_BYTES_MAX
 
@@ -49,10 +48,6 @@ HANDSHAKE_S = 0.1
 
 A handshake that takes longer is waiting for its client.
 """
-ACCEPT_RETRY_S = 0.2
-"""Accepting pauses this long when the process has run out of descriptors."""
-_LEFT = frozenset({errno.ECONNABORTED, errno.EPROTO, errno.ECONNRESET})
-"""Errors of `accept` that mean the client has left. Any other is the server's own: descriptors, memory."""
 SWEEPS = 6
 """How many times per `REQUEST_S` the connections are checked for overdue heads."""
 
@@ -193,9 +188,9 @@ class ListeningSockets:
             try:
                 connection = await opened.accept()
             except OSError as e:
-                if e.errno not in _LEFT:
+                if e.errno not in accepting.CLIENT_LEFT:
                     log.warning('no connection can be accepted', err=str(e))
-                    await asyncio.sleep(ACCEPT_RETRY_S)
+                    await asyncio.sleep(accepting.RETRY_S)
                 continue
             if self._listener.full(self._handshakes):
                 connection.close()

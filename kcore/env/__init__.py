@@ -29,7 +29,7 @@ from kcore.env.disk import (
     RealDisk,
     is_full,
 )
-from kcore.env.net import Network, ProtocolFactory, RealNetwork, RealServer, Server
+from kcore.env.net import Network, ProtocolFactory, RealNetwork, Server
 from kcore.env.processes import FileOrFd, Process, Processes, RealProcess, RealProcesses
 
 __all__ = [
@@ -54,7 +54,6 @@ __all__ = [
     'RealNetwork',
     'RealProcess',
     'RealProcesses',
-    'RealServer',
     'Server',
     'is_full',
     'uid_from',

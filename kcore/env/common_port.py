@@ -15,7 +15,7 @@ from collections.abc import Callable
 
 import structlog
 
-from kcore.env.net import BACKLOG, Incoming, RealAcceptor
+from kcore.env.net import BACKLOG, RealAcceptor
 from kcore.env.readiness import ReadinessWatcher, wait_readable, watch_readable
 
 log = structlog.get_logger('kcore.common_port')
@@ -57,7 +57,7 @@ class CommonPort(RealAcceptor):
             self._offer.listen()
             self._watcher = watch_readable(self._offer, self._lend)
 
-    async def accept(self) -> Incoming:
+    async def _next(self) -> socket.socket:
         while True:
             await wait_readable(self._socket)
             if not self._is_fit():
@@ -65,7 +65,7 @@ class CommonPort(RealAcceptor):
             with contextlib.suppress(BlockingIOError):  # another process was quicker
                 connection, _ = self._socket.accept()
                 connection.setblocking(False)
-                return self._incoming(connection)
+                return connection
 
     def close(self) -> None:
         if self._watcher is not None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import os
 import socket
 import ssl
@@ -11,9 +12,10 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Protocol
 
-from kcore.env.openfiles import Gauge, raise_open_files
+from kcore.env.accepting import RealServer
+from kcore.env.openfiles import may_accept, raise_open_files
 from kcore.env.tlsserver import serve as serve_tls
-from kcore.ip import IPV6, is_loopback, join_address
+from kcore.ip import is_loopback
 
 if TYPE_CHECKING:
     from aiohttp import BaseConnector
@@ -24,6 +26,8 @@ BACKLOG = 1_024
 HANDSHAKE_THREADS = max(1, min(4, (os.cpu_count() or 1) - 1))
 """The number of threads for TLS handshakes. One processor is left to the event loop."""
 PROBES = {'TCP_KEEPIDLE': 4, 'TCP_KEEPINTVL': 2, 'TCP_KEEPCNT': 3}
+_NO_SUCH_FAMILY = (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
+"""Errors for one address of a name such as localhost, on a machine without IPv6."""
 SILENCE_S = 10
 """A connection fails when the other machine has acknowledged nothing for this long."""
 
@@ -60,6 +64,31 @@ def _client_socket(found: tuple[int, int, int, str, tuple[Any, ...]]) -> socket.
     return sock
 
 
+async def _listening_sockets(host: str, port: int, *, shared: bool = False) -> list[socket.socket]:
+    """A non-blocking socket for each address of the host. Raises OSError with the address in its text."""
+    raise_open_files()
+    flags = socket.AI_PASSIVE
+    try:
+        found = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=flags | socket.AI_NUMERICHOST)
+    except socket.gaierror:  # only a name needs a thread
+        found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
+    sockets = []
+    with contextlib.ExitStack() as on_error:
+        for family, _, _, _, address in dict.fromkeys(found):
+            try:
+                sock = socket.create_server(address, family=family, backlog=BACKLOG, reuse_port=shared)
+            except OSError as e:
+                if e.errno not in _NO_SUCH_FAMILY or (not sockets and address == found[-1][4]):
+                    raise
+                continue
+            sockets.append(on_error.enter_context(sock))
+            sock.setblocking(False)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            keep_alive(sock, host, backpressure=True)
+        on_error.pop_all()
+    return sockets
+
+
 class Server(Protocol):
     """A listening socket."""
 
@@ -86,7 +115,10 @@ class Acceptor(Server, Protocol):
 
 
 class Network(Protocol):
-    """TCP as asyncio protocols: no streams, so that a busy connection costs one callback a segment."""
+    """TCP as asyncio protocols: no streams, so that a busy connection costs one callback a segment.
+
+    A listener closes new connections at once while the process is short of descriptors (`kcore.env.openfiles`).
+    """
 
     async def listen(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
@@ -111,28 +143,6 @@ class Network(Protocol):
         """The connection pool of one HTTP client; see `kcore.network.http.session`."""
 
 
-class RealServer:
-    def __init__(self, server: asyncio.Server) -> None:
-        self._server: asyncio.AbstractServer = server
-        self._address: tuple[str, int] = server.sockets[0].getsockname()[:2]
-
-    @property
-    def address(self) -> tuple[str, int]:
-        return self._address
-
-    def close(self) -> None:
-        if not isinstance(self._server, asyncio.Server):  # uvloop's
-            self._server.close()
-            return
-        # asyncio abandons a connection that it has accepted if its server closes before the next turn of the loop.
-        loop = self._server.get_loop()
-        for sock in self._server.sockets:
-            if loop.remove_reader(sock):
-                with contextlib.suppress(OSError):  # macOS cannot shut a listener down
-                    sock.shutdown(socket.SHUT_RD)  # refuses new connections from now on
-        loop.call_soon(self._server.close)
-
-
 class _RealIncoming:
     def __init__(self, sock: socket.socket, threads: ThreadPoolExecutor) -> None:
         self._socket = sock
@@ -153,11 +163,13 @@ class RealAcceptor:
         self._threads = ThreadPoolExecutor(HANDSHAKE_THREADS, 'handshake')
 
     async def accept(self) -> Incoming:
-        connection, _ = await asyncio.get_running_loop().sock_accept(self._socket)
-        return self._incoming(connection)
-
-    def _incoming(self, connection: socket.socket) -> Incoming:
+        while not may_accept(connection := await self._next()):
+            connection.close()
+            await asyncio.sleep(0)  # asyncio's loop accepts a waiting client without a pause
         return _RealIncoming(connection, self._threads)
+
+    async def _next(self) -> socket.socket:
+        return (await asyncio.get_running_loop().sock_accept(self._socket))[0]
 
     def close(self) -> None:
         self._threads.shutdown(wait=False)
@@ -168,18 +180,7 @@ class RealNetwork:
     async def listen(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
     ) -> RealServer:
-        raise_open_files()
-        gauge = Gauge(join_address(host, port))
-
-        def accept() -> asyncio.Protocol:
-            gauge.check()
-            return factory()
-
-        loop = asyncio.get_running_loop()
-        server = await loop.create_server(accept, host, port, ssl=tls, reuse_address=True, backlog=BACKLOG)
-        for sock in server.sockets:
-            keep_alive(sock, host, backpressure=True)
-        return RealServer(server)
+        return RealServer(await _listening_sockets(host, port), factory, tls)
 
     async def connect(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
@@ -195,24 +196,7 @@ class RealNetwork:
         return transport, protocol
 
     async def bind(self, host: str, port: int, *, shared: bool = False) -> Sequence[Acceptor]:
-        raise_open_files()
-        loop = asyncio.get_running_loop()
-        found = await loop.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-        acceptors = []
-        with contextlib.ExitStack() as on_error:
-            for family, kind, protocol, _, address in dict.fromkeys(found):
-                sock = on_error.enter_context(socket.socket(family, kind, protocol))
-                sock.setblocking(False)
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, shared)
-                if family == IPV6.domain:
-                    sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-                keep_alive(sock, host, backpressure=True)
-                sock.bind(address)
-                sock.listen(BACKLOG)
-                acceptors.append(RealAcceptor(sock))
-            on_error.pop_all()
-        return acceptors
+        return [RealAcceptor(sock) for sock in await _listening_sockets(host, port, shared=shared)]
 
     def connector(self, connections: int, idle_s: float) -> BaseConnector:
         from aiohttp import TCPConnector  # noqa: PLC0415 — slow to import, and most commands of kctl do without

@@ -179,7 +179,7 @@ def impure(m: Module) -> Iterator[str]:
 
 
 def loose_tasks(m: Module) -> Iterator[str]:
-    if m.name == 'kcore.tasks' or m.name.startswith('kcore.sim'):
+    if m.name in ('kcore.tasks', 'kcore.env.accepting') or m.name.startswith('kcore.sim'):  # `Env` lies below tasks
         return
     for node in m.nodes:
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute):

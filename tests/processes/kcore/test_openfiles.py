@@ -1,18 +1,27 @@
-"""Servers raise their limit of open files, and say when it is used up. Each test has a process with low limits."""
+"""Servers raise their limit of open files, and keep a part of it from clients. Each test has a process of its own."""
 
 from __future__ import annotations
 
+import contextlib
+import re
+import socket
 import subprocess
 import sys
+from datetime import UTC, datetime
+from subprocess import PIPE
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 PROGRAM = """
-import asyncio, contextlib, resource, socket, sys
+import asyncio, contextlib, resource, socket, ssl, sys
 resource.setrlimit(resource.RLIMIT_NOFILE, (64, 200))
 from kcore import process
 from kcore.settings import Config
-from kcore.env import Env
+from kcore.env import Env, openfiles
 
 async def report(config=None, env=None, ready=None):
     print(resource.getrlimit(resource.RLIMIT_NOFILE), flush=True)
@@ -41,19 +50,22 @@ async def relay():
     await listen([], None)
     await report()
 
-async def exhaust(config, env, ready):
-    accepted = asyncio.Queue()
-
+async def greet(config, env, ready):
+    # For each line of input, this counts the files that can still be opened.
     class Greeter(asyncio.Protocol):
         def connection_made(self, transport):
-            accepted.put_nowait(transport)
+            transport.write(b'c' if openfiles.may_serve_client(transport) else b'p')
 
-    server = await env.net.listen(Greeter, '127.0.0.1', 0)
-    clients = []
-    while not clients or clients[-1].fileno() < 190:
-        print('before connection', len(clients), file=sys.stderr, flush=True)
-        clients.append(socket.create_connection(server.address))
-        await accepted.get()
+    tls = None
+    if sys.argv[1:]:
+        tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+        tls.load_cert_chain(sys.argv[1])
+    print((await env.net.listen(Greeter, '127.0.0.1', 0, tls=tls)).address[1], flush=True)
+    while await asyncio.to_thread(sys.stdin.readline):
+        with contextlib.ExitStack() as stack, contextlib.suppress(OSError):
+            for free in range(200):
+                stack.enter_context(open('/dev/null'))
+        print(free, openfiles.may_open_for_client(), flush=True)
 """
 
 
@@ -73,7 +85,44 @@ def test_a_component_and_any_process_that_listens_raise_their_limit(statement: s
     assert '(200, 200)' in done.stdout, done
 
 
-def test_running_out_of_open_files_is_logged_once_and_not_early():
-    log = run('process.main("test", exhaust, Config())').stderr
-    assert log.count('open files are running out') == 1, log
-    assert 'before connection 70' in log.partition('open files are running out')[0], log
+@contextlib.contextmanager
+def greeter(*arguments: str):
+    command = [sys.executable, '-c', PROGRAM + 'process.main("test", greet, Config())', *arguments]
+    with subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=PIPE, text=True) as server:
+        yield server, ('127.0.0.1', int(server.stdout.readline()))
+
+
+def free_files(server) -> tuple[int, bool]:
+    print(file=server.stdin, flush=True)
+    free, may_open = server.stdout.readline().split()
+    return int(free), may_open == 'True'
+
+
+def test_clients_are_shed_before_peers_and_both_before_own_files_and_the_server_recovers():
+    with greeter() as (server, address):
+        assert free_files(server)[1]
+        clients = [socket.create_connection(address, timeout=60) for _ in range(220)]
+        greetings = b''.join(client.recv(1) or b'-' for client in clients)
+        assert re.fullmatch(rb'c{120,}p{25}-+', greetings), greetings
+        assert free_files(server) == (25, False)
+        for client in clients:
+            client.close()
+        while not free_files(server)[1]:
+            pass
+        with socket.create_connection(address, timeout=60) as client:
+            assert client.recv(1) == b'c'
+        server.stdin.close()
+        assert server.stderr.read().count('open files are running out') in (1, 2), 'once, unless a period began'
+
+
+def test_clients_that_never_finish_a_tls_handshake_leave_the_reserve_too(tmp_path):
+    key = ec.generate_private_key(ec.SECP256R1())
+    name, now = x509.Name([]), datetime.now(UTC)
+    certificate = x509.CertificateBuilder(name, name, key.public_key(), 1, now, now).sign(key, SHA256())
+    secret = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    (tmp_path / 'tls.pem').write_bytes(secret + certificate.public_bytes(Encoding.PEM))
+    with greeter(str(tmp_path / 'tls.pem')) as (server, address), contextlib.ExitStack() as stack:
+        (tmp_path / 'tls.pem').unlink()
+        clients = [stack.enter_context(socket.create_connection(address, timeout=30)) for _ in range(220)]
+        assert clients[-1].recv(1) == b''
+        assert free_files(server) == (25, False)
