@@ -7,6 +7,7 @@ can read. An object without that member is read as it is.
 from __future__ import annotations
 
 import json
+import sys
 import zlib
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
@@ -59,7 +60,7 @@ def write_state(disk: Disk, path: Path, state: Mapping[str, Any], *, sync: bool 
 def read_state(disk: Disk, path: Path) -> dict[str, Any]:
     """Read and verify a state file. Raises FileNotFoundError, and Damaged with a message that names the file."""
     try:
-        return verify_checksum(disk.read(path))
+        return verify_checksum(disk.read(path, sys.maxsize))  # it grows with what a component keeps
     except Damaged as e:
         raise Damaged(f'{path} is damaged: {e}') from None
 

@@ -8,17 +8,31 @@ from pathlib import Path
 
 from kclient.blocking.errors import CommandError
 from kcore.env import Env
+from kcore.env.disk import FILE_BYTES_MAX, read_standard_input
 
 LAUNCHER_HEAD = b'#!/bin/sh\n# Written by Kubeling.\n'
 LAUNCHER_BYTES_MAX = 64 * 1024
 
 
-def read_argument_file(path: Path) -> bytes:
+def read_argument_file(path: Path, bytes_max: int = FILE_BYTES_MAX) -> bytes:
     """Read a file that the command line names. Raises CommandError."""
     try:
-        return Env.real().disk.read(path)
+        return Env.real().disk.read(path, bytes_max)
     except OSError as e:
-        raise CommandError(f'error reading {path}: {(e.strerror or str(e)).lower()}') from None
+        raise _unreadable(path, e) from None
+
+
+def read_input(bytes_max: int = FILE_BYTES_MAX) -> bytes:
+    """Read standard input. Raises CommandError."""
+    try:
+        return read_standard_input(bytes_max)
+    except OSError as e:
+        raise _unreadable('standard input', e) from None
+
+
+def _unreadable(name: object, error: OSError) -> CommandError:
+    reason = error.strerror or str(error)
+    return CommandError(f'error reading {name}: {reason[:1].lower()}{reason[1:]}')
 
 
 def git_warning(path: Path, content: str) -> list[str]:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import glob
-import sys
-from collections.abc import Iterable, Iterator, Sequence
+import io
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from kclient.blocking.errors import CommandError
 from kcore import goyaml, manifests
 from kcore.env import Env
+from kcore.env.disk import read_standard_input, read_whole
 from kcore.meta.objects import Obj
 
 MANIFEST_SUFFIXES = ('.yaml', '.yml', '.json')
@@ -43,15 +45,14 @@ def read(files: Sequence[str], *, recursive: bool = False) -> list[Manifest]:
 
 
 def _sources(files: Iterable[str], recursive: bool) -> Iterator[tuple[str, bytes]]:
-    disk = Env.real().disk
     for name in files:
         if name == '-':
-            yield 'STDIN', _bounded('STDIN', sys.stdin.buffer.read(MANIFEST_BYTES_MAX + 1))
+            yield 'STDIN', _content('STDIN', read_standard_input)
             continue
         if name.startswith(('http://', 'https://')):
             from kclient.blocking.download import fetch  # noqa: PLC0415 — it needs aiohttp, which is slow to import
 
-            yield name, _bounded(name, fetch(name, MANIFEST_BYTES_MAX + 1))
+            yield name, _content(name, partial(read_whole, io.BytesIO(fetch(name, MANIFEST_BYTES_MAX + 1)), name))
             continue
         paths = [name] if Path(name).exists() else sorted(glob.glob(name))
         if not paths:
@@ -62,12 +63,7 @@ def _sources(files: Iterable[str], recursive: bool) -> Iterator[tuple[str, bytes
                 f'error reading [{name}]: recognized file extensions are [{" ".join(sorted(MANIFEST_SUFFIXES))}]'
             )
         for file in found:
-            try:
-                if file.stat().st_size > MANIFEST_BYTES_MAX:
-                    raise CommandError(f'{file}: is larger than {MANIFEST_BYTES_MAX} bytes')
-                yield str(file), disk.read(file)
-            except OSError as e:
-                raise CommandError(f'{file}: {e.strerror or e}') from None
+            yield str(file), _content(str(file), partial(Env.real().disk.read, file))
 
 
 def _below(directory: Path, recursive: bool) -> list[Path]:
@@ -75,10 +71,11 @@ def _below(directory: Path, recursive: bool) -> list[Path]:
     return sorted(p for p in entries if p.suffix in MANIFEST_SUFFIXES and p.is_file())
 
 
-def _bounded(source: str, data: bytes) -> bytes:
-    if len(data) > MANIFEST_BYTES_MAX:
-        raise CommandError(f'{source}: is larger than {MANIFEST_BYTES_MAX} bytes')
-    return data
+def _content(source: str, read_up_to: Callable[[int], bytes]) -> bytes:
+    try:
+        return read_up_to(MANIFEST_BYTES_MAX)
+    except OSError as e:
+        raise CommandError(f'{source}: {e.strerror or e}') from None
 
 
 def parse(text: bytes, source: str) -> Iterator[Manifest]:

@@ -10,20 +10,38 @@ import asyncio
 import contextlib
 import errno
 import fcntl
+import io
 import mmap
 import os
+import sys
 import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar, cast
 
 from kcore.env.processes import run_queue_s
 
 T = TypeVar('T')
 SECTOR_BYTES = 512
 """A disk writes an aligned piece of this size completely or not at all."""
+FILE_BYTES_MAX = 64 << 20
+"""The size limit of a file that is read whole, unless its reader has another. A path can be a dump, or a pipe."""
+ANY_SIZE = sys.maxsize
+"""The limit for a file that a component has written itself, and that grows with its data."""
+_PIECE_BYTES = 64 * 1024
+
+
+class FileTooLarge(OSError):
+    """A file or stream goes on beyond the limit of its reader."""
+
+    def __init__(self, name: object, bytes_max: int) -> None:
+        size = f'{bytes_max} bytes' if bytes_max % (1 << 20) else f'{bytes_max >> 20} MiB'
+        super().__init__(errno.EOVERFLOW, f'is larger than {size}', str(name))
+
+    def __str__(self) -> str:
+        return f'{self.filename} {self.strerror}'
 
 
 class AppendFile(Protocol):
@@ -46,8 +64,8 @@ class AppendFile(Protocol):
 class Disk(Protocol):
     """Blocking file operations; every one is durable on return except `AppendFile.append`."""
 
-    def read(self, path: Path) -> bytes:
-        """Whole content. Raises FileNotFoundError."""
+    def read(self, path: Path, bytes_max: int = FILE_BYTES_MAX) -> bytes:
+        """Whole content. Raises OSError, such as FileNotFoundError and FileTooLarge."""
 
     def exists(self, path: Path) -> bool: ...
 
@@ -105,6 +123,21 @@ class Disk(Protocol):
 
 
 DISK_FULL = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+
+
+def read_whole(stream: io.BufferedIOBase, name: object, bytes_max: int) -> bytes:
+    """The rest of a file or pipe, of which at most one byte beyond the limit is read. Raises OSError, FileTooLarge."""
+    content = io.BytesIO()
+    while piece := stream.read1(min(_PIECE_BYTES, bytes_max + 1 - content.tell())):
+        if content.tell() + len(piece) > bytes_max:
+            raise FileTooLarge(name, bytes_max)
+        content.write(piece)
+    return content.getvalue()
+
+
+def read_standard_input(bytes_max: int = FILE_BYTES_MAX) -> bytes:
+    """Raises OSError, FileTooLarge."""
+    return read_whole(cast(io.BufferedIOBase, sys.stdin.buffer), 'standard input', bytes_max)
 
 
 def read_text(disk: Disk, path: Path) -> str:
@@ -246,8 +279,9 @@ class RealDisk:
         """A score that slow syncs raise and quick ones lower. Up to SLOW_CALLS, the disk counts as quick."""
         self.last_sync_s = 0.0
 
-    def read(self, path: Path) -> bytes:
-        return path.read_bytes()
+    def read(self, path: Path, bytes_max: int = FILE_BYTES_MAX) -> bytes:
+        with path.open('rb') as file:
+            return read_whole(file, path, bytes_max)
 
     def exists(self, path: Path) -> bool:
         return path.exists()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import sys
+import os
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from functools import partial
@@ -20,6 +20,7 @@ from kubeling.build.local import NoSuchObject
 from kubeling.cluster.compat.docker import containers, node_commands, registries
 from kubeling.cluster.compat.docker.refusals import Unsupported
 from kubeling.cluster.compat.docker.run import RunFlags, registry_of
+from kubeling.files import read_input
 from kubeling.text import formats
 
 _WORDS = click.argument('words', metavar='NAME [ARGUMENTS]...', nargs=-1, required=True)
@@ -147,7 +148,8 @@ def execute(words: Sequence[str], *, interactive: bool) -> int:
     if asked.reads_input and not interactive:
         raise CommandError('this command reads standard input, which needs `docker exec -i`')
     if isinstance(asked, node_commands.FileCommand):
-        click.echo(node_commands.apply(asked, node, sys.stdin.read, warn, Env.real()).encode(), nl=False)
+        output = node_commands.apply(asked, node, lambda: os.fsdecode(read_input()), warn, Env.real())
+        click.echo(output.encode(), nl=False)
         return 0
     with closing(Session(GlobalFlags(kubeconfig=str(node.layout.kubeconfig)))) as session:
         [target] = image_nodes.nodes_of(session, [container.name])

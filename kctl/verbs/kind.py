@@ -222,9 +222,10 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
     require_outside()
     durations.parse_seconds(wait)
     if source == '-':
-        read = config.parse(sys.stdin.buffer.read(config.BYTES_MAX + 1), 'standard input', _warn)
+        read = config.parse(files.read_input(config.BYTES_MAX), 'standard input', _warn)
     else:
-        read = config.parse(files.read_argument_file(Path(source)) if source else config.DEFAULT, source, _warn)
+        text = files.read_argument_file(Path(source), config.BYTES_MAX) if source else config.DEFAULT
+        read = config.parse(text, source, _warn)
     name = name or os.environ.get(NAME_VARIABLE) or read.name or DEFAULT_NAME
     data = clusters.data_of(name)
     target = kubeconfig.target(file)

@@ -7,7 +7,6 @@ Irreversible: `--force` deletes by name, once every manifest was read and its ki
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -23,7 +22,7 @@ from kctl.verbs.lib import flags, writing
 from kctl.verbs.lib.making import LAST_APPLIED, SAVE_CONFIG, annotated
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 from kctl.verbs.lib.targets import Target, objects
-from kubeling.files import read_argument_file
+from kubeling.files import read_argument_file, read_input
 from kubeling.text.durations import parse_seconds
 
 NAME_FREE_S = 300.0
@@ -91,7 +90,7 @@ def _put_raw(session: Session, options: dict[str, Any]) -> None:
     path, _, query = options['raw'].partition('?')
     if not path.startswith('/'):
         raise CommandError('--raw must be a valid URL path')
-    body = sys.stdin.buffer.read() if name == '-' else read_argument_file(Path(name))
+    body = read_input() if name == '-' else read_argument_file(Path(name))
     click.echo(session.http.raw('PUT', unquote(path), parse_qs(query), body), nl=False)
 
 

@@ -76,13 +76,13 @@ async def save(chunks: AsyncIterator[bytes], path: Path, env: Env) -> int:
     return size
 
 
-def summarize(path: Path, env: Env, *, check_hash: bool = True) -> BackupSummary:
+def summarize(path: Path, *, check_hash: bool = True) -> BackupSummary:
     """Check a whole backup and count what is in it. Raises Corrupt, OSError."""
     if _is_etcds(path):
         with _etcd_contents(path, check_hash) as contents:
             return _etcd_summary(path, contents, *_count(contents))
     try:
-        return _summarize(path, env.disk.read(path))
+        return _summarize(path)
     except (ProtocolError, ValueError, TypeError, LookupError) as e:
         raise Corrupt(f'{path} is no backup, or damaged: {e}') from e
 
@@ -120,15 +120,17 @@ def _etcd_summary(path: Path, contents: StoreContents, keys: int, versions: int)
     return BackupSummary(IMPORTED_INDEX, contents.revision, keys, leases, versions, path.stat().st_size)
 
 
-def _summarize(path: Path, data: bytes) -> BackupSummary:
+def _summarize(path: Path) -> BackupSummary:
     reader = wire.FrameReader()
     crc = 0
     complete = False
     index = -1
     revision = 0
     counts = dict.fromkeys(Table, 0)
-    for at in range(0, len(data), READ_BYTES):
-        for payload in reader.feed(data[at : at + READ_BYTES]):
+    size = 0
+    for piece in _read(path):
+        size += len(piece)
+        for payload in reader.feed(piece):
             value = wire.unpack(payload)
             if index < 0:
                 if not isinstance(value, list) or value[0] != SNAPSHOT_MAGIC or value[1] not in SNAPSHOT_VERSIONS:
@@ -146,7 +148,7 @@ def _summarize(path: Path, data: bytes) -> BackupSummary:
             crc = zlib.crc32(wire.frame(payload), crc)
     if not complete or reader.pending:
         raise Corrupt(f'{path} is cut short or damaged: its checksum does not match')
-    return BackupSummary(index, revision, counts[Table.KEYS], counts[Table.LEASES], counts[Table.LOG], len(data))
+    return BackupSummary(index, revision, counts[Table.KEYS], counts[Table.LEASES], counts[Table.LOG], size)
 
 
 async def restore(
@@ -172,12 +174,12 @@ async def restore(
 async def _fill(path: Path, data_dir: Path, env: Env, bump: int, check_hash: bool) -> BackupSummary:
     """Make the tables of a data directory from a backup."""
     with contextlib.ExitStack() as stack:
-        source = stack.enter_context(_etcd_contents(path, check_hash)) if _is_etcds(path) else summarize(path, env)
+        source = stack.enter_context(_etcd_contents(path, check_hash)) if _is_etcds(path) else summarize(path)
         env.disk.mkdir(data_dir)
         engine = stack.enter_context(contextlib.closing(Engine(LmdbBackend(data_dir / 'state'))))
         if isinstance(source, BackupSummary):
             found = source
-            await load_snapshot(engine, _pieces(env.disk.read(path)), found.log_index)
+            await load_snapshot(engine, _pieces(path), found.log_index)
         else:
             await fill_engine(engine, source, IMPORTED_INDEX)
             keys, versions = (sum(1 for _ in engine.scan(table)) for table in (Table.KEYS, Table.LOG))
@@ -202,9 +204,15 @@ def _bump(fsm: StoreFsm, revisions: int) -> None:
         fsm.store.compact(fsm.store.revision)
 
 
-async def _pieces(data: bytes) -> AsyncIterator[bytes]:
-    for at in range(0, len(data), READ_BYTES):
-        yield data[at : at + READ_BYTES]
+def _read(path: Path) -> Iterator[bytes]:
+    with path.open('rb') as file:
+        while piece := file.read(READ_BYTES):
+            yield piece
+
+
+async def _pieces(path: Path) -> AsyncIterator[bytes]:
+    for piece in _read(path):
+        yield piece
 
 
 def log_end(data_dir: Path, env: Env) -> tuple[int, int]:

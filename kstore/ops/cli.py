@@ -15,6 +15,7 @@ from typing import Any
 
 from kcore import log
 from kcore.env import Env
+from kcore.env.disk import read_standard_input
 from kcore.network.tls import BadCertificate, ClientTls, Identity
 from kcore.output import require_reader
 from kstore.client import StoreClient
@@ -90,7 +91,7 @@ def _order(args: argparse.Namespace) -> tuple[int, int]:
 
 
 async def put(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
-    value = sys.stdin.buffer.read() if args.value == '-' else os.fsencode(args.value)
+    value = read_standard_input() if args.value == '-' else os.fsencode(args.value)
     reply = await client.put(os.fsencode(args.key), value, lease=args.lease)
     out.object({'revision': reply.revision})
     return 0

@@ -140,12 +140,12 @@ def _one(args: argparse.Namespace, host: str, port: int) -> StoreClient:
 async def snapshot_save(client: StoreClient, args: argparse.Namespace, out: Output) -> int:
     env = Env.real()
     size = await backup.save(client.snapshot(), args.file, env)
-    out.object({'file': show(bytes(args.file)), **backup.summarize(args.file, env)._asdict(), 'size_bytes': size})
+    out.object({'file': show(bytes(args.file)), **backup.summarize(args.file)._asdict(), 'size_bytes': size})
     return 0
 
 
 async def snapshot_status(args: argparse.Namespace, out: Output) -> int:
-    found = backup.summarize(args.file, Env.real(), check_hash=not args.skip_hash_check)
+    found = backup.summarize(args.file, check_hash=not args.skip_hash_check)
     out.object({'file': show(bytes(args.file)), **found._asdict()})
     return 0
 

@@ -21,6 +21,7 @@ import msgpack
 import structlog
 
 from kcore.env import Disk
+from kcore.env.disk import ANY_SIZE
 from kstore.raft.log import RaftLog
 from kstore.raft.messages import Entry, data_bytes, entries_from_wire
 from kstore.wire import pack
@@ -135,7 +136,7 @@ class BacklogFiles:
     async def _load(self, part: _Part) -> None:
         if part not in self._parts:
             return
-        data = await self._disk.offload(self._disk.read, self._path(part))
+        data = await self._disk.offload(self._disk.read, self._path(part), ANY_SIZE)
         if zlib.crc32(data) != part.checksum:
             raise OSError(f'{self._path(part)} does not match its checksum')
         part.entries = entries_from_wire(msgpack.unpackb(data))

@@ -47,6 +47,7 @@ import msgpack
 import structlog
 
 from kcore.env import AppendFile, Disk, is_full
+from kcore.env.disk import ANY_SIZE
 from kstore.raft.errors import LogCorrupt
 from kstore.raft.messages import NO_ONE, ConfState, Entry, HardState, SnapshotMeta, data_bytes, entries_from_wire
 from kstore.wire import pack
@@ -192,7 +193,7 @@ class Wal:
         if not names:
             return 0
         path = self._directory / names[-1]
-        data = self._disk.read(path)
+        data = self._disk.read(path, ANY_SIZE)
         if next(_frames(data), None) is not None:
             return 0
         names.pop()
@@ -209,7 +210,7 @@ class Wal:
         number = int(stem) if stem.isdigit() else 0
         if not number or (self._number and number != self._number + 1):
             raise WalCorrupt(path, 0, f'a segment is missing before it (found {self._number} last)')
-        data = self._disk.read(path)
+        data = self._disk.read(path, ANY_SIZE)
         end = 0
         last = 0
         for offset, payload in _frames(data):
@@ -366,7 +367,7 @@ class Wal:
 def has_log(directory: Path, disk: Disk) -> bool:
     """Whether `directory` holds a log whose first record is sound."""
     first = next((name for name in disk.listdir(directory) if name.endswith('.wal')), None)
-    return first is not None and next(_frames(disk.read(directory / first)), None) is not None
+    return first is not None and next(_frames(disk.read(directory / first, ANY_SIZE)), None) is not None
 
 
 def _fold(records: Sequence[_Record], fresh: SnapshotMeta) -> tuple[HardState, SnapshotMeta, list[Entry]]:

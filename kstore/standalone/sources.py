@@ -129,7 +129,7 @@ def _file(path: Path, disk: Disk) -> dict[str, tuple[str, str]]:
     from kcore import goyaml  # noqa: PLC0415 — few members have a file
 
     try:
-        document = goyaml.load_settings(disk.read(path)) or {}
+        document = goyaml.load_settings(disk.read(path, goyaml.SETTINGS_BYTES_MAX)) or {}
     except OSError as e:
         raise BadFlags(f'--config-file {path}: {e.strerror}') from None
     except goyaml.ERRORS as e:

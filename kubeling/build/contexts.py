@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from kcore.env.disk import FileTooLarge, read_whole
 from kubeling.build import dockerfile
 from kubeling.build.errors import BuildError
 from kubeling.build.patterns import Patterns
@@ -30,10 +31,10 @@ def find_dockerfile(directory: str, given: str | None) -> str:
 def read(file: str, most_bytes: int) -> bytes:
     """The content of a file or of standard input. Raises BuildError, OSError."""
     with os.fdopen(os.dup(0), 'rb') if file == STANDARD_INPUT else Path(file).open('rb') as opened:
-        data = opened.read(most_bytes + 1)
-    if len(data) > most_bytes:
-        raise BuildError(f'{file} has more than {most_bytes} bytes')
-    return data
+        try:
+            return read_whole(opened, file, most_bytes)
+        except FileTooLarge as e:
+            raise BuildError(str(e)) from None
 
 
 def text_of(file: str, directory: str) -> str:

@@ -108,7 +108,7 @@ def parse_policy(document: object) -> Policy:
 def read_policy(path: Path, env: Env) -> Policy:
     """Read a `Policy` from a configuration file. Raises BadSetting."""
     try:
-        policy = parse_policy(goyaml.load_settings(env.disk.read(path)))
+        policy = parse_policy(goyaml.load_settings(env.disk.read(path, goyaml.SETTINGS_BYTES_MAX)))
     except OSError as e:
         raise BadSetting(f'--scheduler-config {path.absolute()}: {e.strerror}') from None
     except goyaml.ERRORS as e:

@@ -10,12 +10,15 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import io
 import os
 import random
 from collections.abc import Callable
 from copy import deepcopy
 from pathlib import Path
 from typing import Any, TypeVar
+
+from kcore.env.disk import FILE_BYTES_MAX, read_whole
 
 T = TypeVar('T')
 SECTOR = 512
@@ -141,8 +144,8 @@ class SimDisk:
 
     # --- kcore.env.Disk -----------------------------------------------------------------------------------------------
 
-    def read(self, path: Path) -> bytes:
-        return bytes(self._find(path).data)
+    def read(self, path: Path, bytes_max: int = FILE_BYTES_MAX) -> bytes:
+        return read_whole(io.BytesIO(self._find(path).data), path, bytes_max)
 
     def exists(self, path: Path) -> bool:
         return path in self._files or path in self._directories

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import os
 import sys
 from pathlib import Path
@@ -12,6 +13,7 @@ import click
 from kclient.blocking.errors import CommandError
 from kcore import imports
 from kcore.env import Env
+from kcore.env.disk import FILE_BYTES_MAX, read_whole
 from kctl.verbs.lib.clusters import DATA_DIR, loaded, one_line_errors, require_outside
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout, MachineLayout
@@ -25,9 +27,10 @@ def secret_from(file: Path, option: str, what: str, env: Env) -> str:
     try:
         if file != Path('-'):
             return env.disk.read(file).decode('utf-8-sig').strip()
-        return str(
-            click.prompt(what, hide_input=True, err=True) if sys.stdin.isatty() else sys.stdin.readline()
-        ).strip()
+        if sys.stdin.isatty():
+            return str(click.prompt(what, hide_input=True, err=True)).strip()
+        line = sys.stdin.buffer.readline(FILE_BYTES_MAX + 1)  # the next line may be another secret
+        return read_whole(io.BytesIO(line), 'standard input', FILE_BYTES_MAX).decode().strip()
     except (OSError, UnicodeDecodeError) as e:
         raise CommandError(f'{option}: {e}') from None
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import os
 import re
-import sys
 from collections.abc import Iterator
 from typing import Any
 
@@ -14,6 +14,7 @@ from kcore.meta.objects import Obj, name_of
 from kctl.verbs.lib import flags, targets, values
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.set.updating import CONTAINERS, OPTIONS, containers_of, update
+from kubeling.files import read_input
 
 REFERENCES = {'ConfigMap': 'configMapKeyRef', 'Secret': 'secretKeyRef'}
 
@@ -75,7 +76,7 @@ def _parse(changes: list[str]) -> tuple[list[Obj], set[str]]:
     removed = set()
     for text in changes:
         if text == '-':
-            lines = (line.partition('#')[0] for line in sys.stdin.read().removeprefix('\ufeff').splitlines())
+            lines = (line.partition('#')[0] for line in os.fsdecode(read_input()).removeprefix('\ufeff').splitlines())
             pairs += [values.pair(line, 'environment variable') for line in lines if '=' in line]
         elif '=' in text or not text.endswith('-'):
             pairs.append(values.pair(text, 'environment variable'))

@@ -149,7 +149,7 @@ def _maps(entry: str | Mapping[str, Any], env: Env) -> list[Any]:
     if short:
         return [{'name': short[1], 'count': short[2]}]
     try:
-        content = goyaml.load_settings(env.disk.read(Path(entry)))
+        content = goyaml.load_settings(env.disk.read(Path(entry), goyaml.SETTINGS_BYTES_MAX))
     except OSError as e:
         raise BadSetting(
             f'--devices: {entry} is neither NAME=COUNT nor a file that can be read: {e.strerror}'

@@ -85,8 +85,6 @@ def static_pod(data: bytes, path: str, node: str, now: datetime) -> dict[str, An
 
 
 def _decode(data: bytes) -> dict[str, Any]:
-    if len(data) > MANIFEST_BYTES_MAX:
-        raise ManifestError(f'the file has {len(data)} bytes; the limit is {MANIFEST_BYTES_MAX}')
     try:
         given = goyaml.load(data)
         orjson.dumps(given)

@@ -16,9 +16,10 @@ import structlog
 
 from kclient.release import Release
 from kcore.env import Env
+from kcore.env.disk import FileTooLarge
 from kcore.meta.objects import Obj
 from knode.node.linux.inotify import DirectoryWatch
-from knode.pods.static.manifest import ManifestError, check_references, static_pod
+from knode.pods.static.manifest import MANIFEST_BYTES_MAX, ManifestError, check_references, static_pod
 
 log = structlog.get_logger('knode.static')
 
@@ -97,7 +98,7 @@ class StaticSource:
                 continue
             before = self._pods.get(name)
             try:
-                data = self._env.disk.read(self._path / name)
+                data = self._env.disk.read(self._path / name, MANIFEST_BYTES_MAX)
                 if not data and before is None:  # just created
                     continue
                 pod = static_pod(data, str(self._path / name), self._node, self._env.clock.wall())
@@ -107,7 +108,7 @@ class StaticSource:
                 errors[name] = str(e)
                 if before is not None:
                     found[name] = before
-                elif isinstance(e, OSError):
+                elif not isinstance(e, ManifestError | FileTooLarge):
                     is_complete = False
                 continue
             found[name] = before if before is not None and before['metadata']['uid'] == pod['metadata']['uid'] else pod

@@ -23,6 +23,7 @@ import orjson
 
 from kcore import goyaml
 from kcore.env import Env
+from kcore.env.disk import FileTooLarge
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings import configpaths
 from kubeling.cluster.settings.components import ENTRY_POINTS, Component
@@ -142,10 +143,12 @@ def _read(path: Path, env: Env) -> ConfigFile:
     """Read the configuration file. A dangling link is an error: the cluster would start without its settings."""
     if not os.path.lexists(path):
         return ConfigFile(path, {}, {})
-    text = env.disk.read(path)
     try:
+        text = env.disk.read(path, goyaml.SETTINGS_BYTES_MAX)
         values = goyaml.load_settings(text)
         texts = goyaml.load_settings(text, as_text=True)
+    except FileTooLarge as e:
+        raise ClusterError(f'{e}.') from None
     except goyaml.ERRORS as e:
         raise ClusterError(f'{goyaml.complaint(e, path)}.') from None
     if not isinstance(values, dict | None):

@@ -86,7 +86,8 @@ def _imported(path: Path, chainsaw_tests: list[Any], namespace: str) -> Scenario
 
 def _own(path: Path) -> Scenario:
     try:
-        document = goyaml.load_settings(files.read_argument_file(path))  # it refuses a repeated key
+        text = files.read_argument_file(path, goyaml.SETTINGS_BYTES_MAX)
+        document = goyaml.load_settings(text)  # it refuses a repeated key
     except goyaml.ERRORS as e:
         raise UsageError(goyaml.complaint(e, path)) from None
     _refuse_misplaced(document.get('pods'), f'{path}: `pods`')

@@ -283,4 +283,4 @@ async def test_no_flipped_bit_in_a_backup_goes_unnoticed(stores: Any, env: Env, 
     for at in range(len(whole)):
         path.write_bytes(whole[:at] + bytes([whole[at] ^ 1 << at % 8]) + whole[at + 1 :])
         with pytest.raises(Corrupt):
-            backup.summarize(path, env)
+            backup.summarize(path)

@@ -30,7 +30,7 @@ async def test_a_backup_restores_into_a_new_cluster(stores: Stores, env: Env, tm
     saving = asyncio.ensure_future(backup.save(client.snapshot(), path, env))
     writing = asyncio.ensure_future(client.put(b'/late', b'x'))  # serving goes on meanwhile
     await asyncio.gather(saving, writing)
-    found = backup.summarize(path, env)
+    found = backup.summarize(path)
     assert (found.keys - (found.revision > before.revision), found.leases) == (299, 1)
     with pytest.raises(BadRequest, match='exists'):
         await backup.save(client.snapshot(), path, env)

@@ -40,4 +40,4 @@ async def test_a_stalled_backup_fails_with_the_reason_and_the_member_goes_on(sto
         await backup.save(stalled(), tmp_path / 'backup', env)
     assert not list(tmp_path.glob('backup*'))
     await backup.save(client.snapshot(), tmp_path / 'backup', env)
-    assert backup.summarize(tmp_path / 'backup', env).keys == 30
+    assert backup.summarize(tmp_path / 'backup').keys == 30

@@ -15,6 +15,29 @@ from kcore.env import disk as files
 ENV = Env.real()
 
 
+@pytest.mark.parametrize('env', [ENV, Env.sim(0)], ids=['real', 'simulated'])
+def test_a_file_is_read_up_to_its_limit_and_refused_beyond(env: Env, tmp_path: Path) -> None:
+    env.disk.mkdir(tmp_path)
+    env.disk.replace(tmp_path / 'f', bytes(100_000))
+    assert env.disk.read(tmp_path / 'f', 100_000) == bytes(100_000)
+    with pytest.raises(files.FileTooLarge, match='/f is larger than 99999 bytes'):
+        env.disk.read(tmp_path / 'f', 99_999)
+
+
+def test_an_endless_file_is_refused_by_default() -> None:
+    with pytest.raises(files.FileTooLarge, match='/dev/zero is larger than 64 MiB'):
+        ENV.disk.read(Path('/dev/zero'))
+
+
+def test_a_pipe_is_read_for_one_byte_beyond_the_limit() -> None:
+    reading, writing = os.pipe()
+    os.write(writing, bytes(15))
+    with open(reading, 'rb') as pipe, open(writing, 'wb'):
+        with pytest.raises(files.FileTooLarge):
+            files.read_whole(pipe, 'the pipe', 10)
+        assert len(pipe.read1()) == 4
+
+
 def test_overwrite_keeps_the_file_only_if_one_sector_holds_the_whole_change(tmp_path: Path) -> None:
     target = tmp_path / 'state'
     ENV.disk.overwrite(target, b'old')

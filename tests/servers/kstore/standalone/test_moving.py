@@ -30,7 +30,7 @@ async def test_a_snapshot_is_of_one_moment_and_founds_a_cluster(members: Members
     data = b''.join(part.blob for part in parts)
     assert parts[0].remaining_bytes == len(data) - len(parts[0].blob) - rows.DIGEST_BYTES
     (tmp_path / 'file').write_bytes(data)
-    found = backup.summarize(tmp_path / 'file', env)
+    found = backup.summarize(tmp_path / 'file')
     assert (found.revision, found.keys, found.leases) == (before['revision'], len(before['keys'][-1]), 3)
 
     for name in 'bc':

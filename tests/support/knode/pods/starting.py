@@ -45,9 +45,9 @@ class Machine:
     def exists(self, path):
         return path in self._files if _is_replaced(path) else self._disk.exists(path)
 
-    def read(self, path):
+    def read(self, path, *limit):
         if not _is_replaced(path):
-            return self._disk.read(path)
+            return self._disk.read(path, *limit)
         if path not in self._files:
             raise FileNotFoundError(path)
         return self._files[path]

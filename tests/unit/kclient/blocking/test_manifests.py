@@ -61,7 +61,7 @@ def test_the_servers_error_about_an_object_is_introduced_with_the_action_and_the
 
 
 def test_a_file_that_cannot_be_read_is_named_once_with_the_reason(tmp_path, monkeypatch):
-    def refuse(_disk, path):
+    def refuse(_disk, path, _bytes_max):
         raise PermissionError(errno.EACCES, 'Permission denied', str(path))
 
     file = tmp_path / 'in.yaml'

@@ -134,7 +134,7 @@ async def test_a_file_that_is_being_written_keeps_its_pod(env, tmp_path):
 
 
 async def test_the_pods_are_incomplete_while_a_file_has_never_been_readable(env, tmp_path, monkeypatch):
-    def failing(self, path):
+    def failing(self, path, bytes_max):
         raise OSError(errno.EIO, 'Input/output error')
 
     told = Told()
@@ -158,7 +158,7 @@ async def test_an_ignored_file_is_reported_once_as_an_event(env, tmp_path):
         (tmp_path / 'web.yaml').write_bytes(WEB)
         assert await told.next() == ['web-n']
         following.cancel()
-    message = f'Ignoring {tmp_path}/big.yaml: the file has 10485761 bytes; the limit is 10485760'
+    message = f'Ignoring {tmp_path}/big.yaml: {tmp_path}/big.yaml is larger than 10 MiB'
     assert told.events == [('StaticPodIgnored', message)]
 
 
