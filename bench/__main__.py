@@ -7,17 +7,23 @@ docs/evidence/benchmarks.md and rewrites them, and prints which of their targets
 from __future__ import annotations
 
 import argparse
+import contextlib
 import importlib
 import os
+import shlex
+import string
 import sys
+from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
-from bench import catalogue, display, options, page, running, shapes, store
+from bench import catalogue, differences, display, measurement, options, page, running, shapes, store
 from bench.beside import busy_loops
 from bench.common import CannotRun, Settings, Side, etcds, kstore_as_etcd
 from bench.contents import TABLES
 from bench.figures import OUTPUT
+from bench.measurement import Measurement
 from kcore import log
 from kcore.env import Env
 from kcore.network.tls import BadCertificate, ClientTls, Identity
@@ -65,18 +71,59 @@ def write_page(args: argparse.Namespace) -> int:
     return int(bool(failures))
 
 
-def write_plot(settings: Settings, path: Path, beside: int) -> None:
-    """Draw the results of `watch` into a file. Raises CannotRun."""
+def write_plot(runs: Mapping[str, Measurement], path: Path) -> None:
+    """Draw runs into a file. The keys name them in the legend."""
     from bench import plot  # noqa: PLC0415 — needs matplotlib
 
-    caption = f'{", ".join(page.machine().values())}; runs: {settings.runs}; busy loops beside it: {beside}'
-    plot.draw('watch', [record for result in OUTPUT.results for record in result.records()], path, caption)
+    lines = [_title(name, run.about.get('command', '')) for name, run in runs.items()]
+    lines += dict.fromkeys(run.machine for run in runs.values())
+    if any('range' in record for run in runs.values() for record in run.records):
+        lines.append('Medians, with bands or whiskers from the lowest run to the highest')
+    picture = plot.of_runs({name.partition(' ')[0]: run.records for name, run in runs.items()})
+    plot.save(picture, path, '\n'.join(filter(None, lines)))
     print(f'bench: wrote {path}', file=sys.stderr)
+
+
+def _title(name: str, command: object) -> str:
+    return ': '.join(filter(None, (name, str(command))))
+
+
+def show_saved(args: argparse.Namespace) -> None:
+    """Compare or draw saved runs. Raises CannotRun."""
+    files = args.files or measurement.latest(2 if args.name == 'compare' else 1)
+    names = [f'{letter} ({file.name})' for letter, file in zip(string.ascii_uppercase, files, strict=False)]
+    runs = dict(zip(names if len(files) > 1 else [''], map(Measurement.load, files), strict=True))
+    if args.name == 'compare':
+        titled = {_title(name, run.about.get('command', '')): run for name, run in runs.items()}
+        differences.show(titled, terminal.console(sys.stdout))
+    if args.plot:
+        write_plot(runs, args.plot)
+
+
+def keep(args: argparse.Namespace) -> None:
+    """Save what was measured so far, and draw it. A smoke run is saved only on request."""
+    records = [record for result in OUTPUT.results for record in result.records()]
+    if not records:
+        return
+    run = Measurement(measurement.about_now() | {'command': shlex.join(['bench', *sys.argv[1:]])}, records)
+    if args.save or not args.smoke:
+        file = args.save or measurement.new_file(args.name)
+        try:
+            file.parent.mkdir(parents=True, exist_ok=True)
+            run.save(file)
+        except OSError as error:
+            print(f'bench: the run is not saved in {file}: {error.strerror}', file=sys.stderr)
+        else:
+            if not args.save:
+                hint = '`./scripts/bench plot` draws it, and `./scripts/bench compare` compares it with the run before'
+                print(f'bench: saved as {file.relative_to(measurement.ROOT)}', hint, sep='\n', file=sys.stderr)
+    if args.plot and not guard.stopped():
+        write_plot({'': run}, args.plot)
 
 
 def settings_of(args: argparse.Namespace) -> Settings:
     """Build the settings from the command line. Raises CannotRun."""
-    peers = etcds(args.bin) if args.vs == 'etcd' or args.plot else ()
+    peers = etcds(args.bin) if args.vs == 'etcd' else ()
     if args.vs == 'etcd' and not peers:
         raise CannotRun(NO_ETCD)
     is_repeated = (peers or args.vs) and not (args.smoke or args.is_short)
@@ -92,7 +139,8 @@ def settings_of(args: argparse.Namespace) -> Settings:
         objects=args.objects,
         cores=args.cores or (),
         api_processes=args.api_processes or (1,),
-        watches=[shapes.chosen(n, args.writers, args.value_bytes) for n in args.watchers] if args.is_short else (),
+        watches=[shapes.chosen(*case) for case in options.watch_cases(args)] if args.is_short else (),
+        sizes=args.sizes,
     )
     if args.endpoints:
         kind = 'etcd' if args.protocol == 'etcd' else 'kubeling'
@@ -152,7 +200,10 @@ def measure(name: str, title: str, settings: Settings) -> None:
 def measure_all(args: argparse.Namespace) -> None:
     """Run the benchmarks that the command line names. Raises CannotRun."""
     settings = settings_of(args)
-    with busy_loops(args.beside):
+    with contextlib.ExitStack() as stack:
+        stack.callback(keep, args)
+        stack.enter_context(guard.on_stop(partial(keep, args)))
+        stack.enter_context(busy_loops(args.beside))
         if args.name == 'all':
             for number, name in enumerate(catalogue.BENCHMARKS, 1):
                 if sys.platform != 'linux' and name in catalogue.NEEDS_LINUX:
@@ -164,21 +215,23 @@ def measure_all(args: argparse.Namespace) -> None:
     if args.case and settings.offered and not OUTPUT.results and set(args.case).isdisjoint(settings.offered):
         known = '\n  '.join(dict.fromkeys(settings.offered))
         raise CannotRun(f'{args.name} has no case {args.case[0]!r}. Its cases are:\n  {known}')
-    if args.plot:
-        write_plot(settings, args.plot, args.beside)
 
 
 def main() -> int:
     args = options.parse()
     if args.name in catalogue.NEEDS_LINUX:
         require_linux(f'bench {args.name}', catalogue.NEEDS_LINUX[args.name])
+    os.chdir(measurement.ROOT)
     guard.begin('bench')
     log.setup('bench', level='error')
     OUTPUT.as_json = args.json or not sys.stdout.isatty()
     if args.name == 'page':
         return write_page(args)
     try:
-        measure_all(args)
+        if args.name in catalogue.OF_SAVED_RUNS:
+            show_saved(args)
+        else:
+            measure_all(args)
     except CannotRun as error:
         print(f'bench: {error}', file=sys.stderr)
         return 1

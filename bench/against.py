@@ -16,6 +16,8 @@ from pathlib import Path
 from bench import put
 from bench.common import Target, kstore
 from bench.figures import reporting
+from bench.shapes import VALUE_BYTES
+from bench.sizes import Size
 from kcore import log
 from scripts.lab import guard, progress
 from scripts.lab.usage import cpu_s
@@ -30,7 +32,7 @@ FLUSH_S = 0.3
 def one_round(target: Target, clients: int, seconds: float, prefix: str) -> tuple[float, float]:
     """Run one round, and return the number of puts and the members' CPU time for each."""
     before = sum(map(cpu_s, target.pids))
-    puts = len(put.measure(target, clients, seconds, prefix))
+    puts = len(put.measure(target, Size(clients, 0, VALUE_BYTES), seconds, prefix))
     asyncio.run(asyncio.sleep(FLUSH_S))
     return puts, (sum(map(cpu_s, target.pids)) - before) / puts
 

@@ -1,52 +1,53 @@
-"""Compare-and-swap on one key: contenders read, swap, and try again at once."""
+"""Compare-and-swap: contenders read, swap, and try again at once. They are spread over the keys."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+from functools import partial
 from typing import Any
 
-from bench.common import VALUE, Settings, Target, compare, go, latencies, load, now, reusing, split
+from bench.common import Settings, Target, clients_of, compare, go, latencies, load, now, reusing, shares_of
 from bench.drivers import Driver
 from bench.figures import Figures
-
-KEY = b'cas'
+from bench.sizes import CAS, Size
 
 
 async def worker(target: Target, options: dict[str, Any], pipe: Any) -> tuple[list[float], int]:
+    size = options['size']
+    value = size.value
     wins: list[float] = []
     losses = 0
-    drivers = await target.drivers(options['clients'])
-    await go(pipe)
-    end = now() + options['seconds']
 
-    async def one(driver: Driver) -> None:
+    async def one(number: int, driver: Driver) -> None:
         nonlocal losses
-        mod = await driver.get(KEY)
+        key = b'cas/%d' % (number % size.keys)
+        mod = await driver.get(key)
         started = now()
         while now() < end:
-            succeeded, mod = await driver.cas(KEY, mod, VALUE)
+            succeeded, mod = await driver.cas(key, mod, value)
             if succeeded:
                 wins.append(now() - started)
                 started = now()
-                mod = await driver.get(KEY)
+                mod = await driver.get(key)
             else:
                 losses += 1
 
-    await asyncio.gather(*map(one, drivers))
-    for driver in drivers:
-        await driver.close()
+    async with contextlib.AsyncExitStack() as stack:
+        clients = await clients_of(target, options, stack)
+        await go(pipe)
+        end = now() + options['seconds']
+        await asyncio.gather(*map(one, clients, clients.values()))
     return wins, losses
 
 
 @reusing
 def run(settings: Settings) -> None:
-    for contenders in (1, 4) if settings.smoke else (1, 4, 16, 64):
+    def rate(size: Size, target: Target) -> Figures:
+        results = load(worker, target, shares_of(size, seconds=settings.seconds))
+        figures = latencies(settings.seconds, [t for wins, _ in results for t in wins], 'wins_per_s')
+        figures.add(losses_per_s=sum(losses for _, losses in results) / settings.seconds)
+        return figures
 
-        def rate(target: Target, contenders: int = contenders) -> Figures:
-            shares = [{'clients': c, 'seconds': settings.seconds} for c in split(contenders, 2)]
-            results = load(worker, target, shares)
-            figures = latencies(settings.seconds, [t for wins, _ in results for t in wins], 'wins_per_s')
-            figures.add(losses_per_s=sum(losses for _, losses in results) / settings.seconds)
-            return figures
-
-        compare(settings, 'cas', f'{contenders} contenders', rate, 'wins_per_s')
+    for case, size in settings.cases_of(CAS).items():
+        compare(settings, 'cas', case, partial(rate, size), 'wins_per_s')

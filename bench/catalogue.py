@@ -57,7 +57,11 @@ SETS: Mapping[str, str] = {
     'all': 'every benchmark above',
     'page': "the tables of the manual's benchmark page, which it rewrites",
 }
+OF_SAVED_RUNS: Mapping[str, str] = {
+    'compare': 'the figures of two saved runs side by side; by default the last two',
+    'plot': 'a picture of saved runs; by default of the last',
+}
 
 
-def listing() -> str:
-    return '\n'.join(f'  {name:14} {what}' for name, what in {**BENCHMARKS, **SETS}.items())
+def listing(summaries: Mapping[str, str]) -> str:
+    return '\n'.join(f'  {name:14} {what}' for name, what in summaries.items())

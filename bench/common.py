@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import itertools
 import multiprocessing.connection
 import resource
 import shutil
@@ -12,7 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -22,6 +23,7 @@ import uvloop
 from bench.drivers import OPEN, Driver, Endpoints, etcd_leader
 from bench.figures import Figures, emit, reporting
 from bench.shapes import Case
+from bench.sizes import Size, Sizes, Work
 from bench.tables import singular
 from kcore import tasks
 from kcore.env import Env
@@ -38,6 +40,11 @@ from tests.support.ports import free_ports
 
 VALUE = b'x' * 256
 MEMBERS = 3
+PROCESSES = 2
+"""The processes that generate a load."""
+CONNECTIONS_MAX = 100
+"""Most connections of a run. At 1000 clients ten share one, as in etcd's own benchmark."""
+FILLERS = 100
 STORE_ERRORS = (StoreError, GrpcError, OSError)
 
 
@@ -81,6 +88,8 @@ class Settings:
     """How many objects of each kind `control-plane` reads and changes; None for its default."""
     watches: Sequence[Case] = ()
     """The cases of `watch`, if the user has chosen them."""
+    sizes: Sizes = field(default_factory=Sizes)
+    """The numbers that the user has chosen for the store's other benchmarks."""
     rehearsal: bool = False
     """Whether `compare` only plans its steps, so that the time left is known from the start."""
     offered: list[str] = field(default_factory=list)
@@ -100,6 +109,9 @@ class Settings:
         for run in range(self.runs):
             self.step(case, run)
             yield run
+
+    def cases_of(self, work: Work) -> dict[str, Size]:
+        return work.cases(self.sizes, smoke=self.smoke)
 
     def wants(self, bench: str, case: str) -> bool:
         self.offered.append(case)
@@ -291,6 +303,34 @@ def split(total: int, parts: int) -> list[int]:
     """`total` in `parts` nearly equal shares, none empty."""
     parts = min(total, parts)
     return [total // parts + (i < total % parts) for i in range(parts)]
+
+
+def shares_of(size: Size, **options: Any) -> list[dict[str, Any]]:
+    """The options of each loading process: its `clients` by their numbers, its `connections`, and the `size`."""
+    connections = split(min(size.clients, CONNECTIONS_MAX), PROCESSES)
+    return [
+        {'clients': range(i, size.clients, len(connections)), 'connections': count, 'size': size, **options}
+        for i, count in enumerate(connections)
+    ]
+
+
+async def clients_of(target: Target, options: dict[str, Any], stack: contextlib.AsyncExitStack) -> dict[int, Driver]:
+    """In a worker: the connection of each of its clients. The stack closes them."""
+    drivers = await target.drivers(options['connections'])
+    for driver in drivers:
+        stack.push_async_callback(driver.close)
+    return dict(zip(options['clients'], itertools.cycle(drivers)))
+
+
+async def put_all(driver: Driver, keys: Iterable[bytes], value: bytes, *, lease: int = 0) -> None:
+    """Write the keys that a measurement begins with."""
+    left = iter(keys)
+
+    async def put_some(first: bytes) -> None:
+        for key in itertools.chain([first], left):
+            await driver.put(key, value, lease=lease)
+
+    await asyncio.gather(*map(put_some, itertools.islice(left, FILLERS)))
 
 
 def percentile(sorted_values: Sequence[float], p: float) -> float:

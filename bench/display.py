@@ -55,6 +55,11 @@ def show(results: Sequence[Result], console: Console) -> None:
             console.print(line)
 
 
+def is_shown(record: tables.Record) -> bool:
+    """Whether tables and pictures have this figure."""
+    return record['bench'] not in SHOWN or record['metric'] in SHOWN[record['bench']]
+
+
 def table_of(headings: Sequence[str]) -> Table:
     """An empty table in the style of all benchmarks."""
     return Table(*headings, box=box.SIMPLE_HEAD, show_edge=False, pad_edge=False, collapse_padding=True)

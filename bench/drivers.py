@@ -50,8 +50,8 @@ class Driver(Protocol):
     def value_of(self, event: Any) -> bytes:
         """The value of an event."""
 
-    async def lease(self, ttl_s: int) -> Callable[[], Awaitable[object]]:
-        """Grant a lease, and return a function that renews it once."""
+    def renewal(self, lease: int) -> Callable[[], Awaitable[object]]:
+        """A function that renews the lease once."""
 
     async def grant(self, ttl_s: int) -> int:
         """Grant a lease, and return its id."""
@@ -98,9 +98,8 @@ class KstoreDriver:
     def value_of(self, event: Event) -> bytes:
         return event.kv.value
 
-    async def lease(self, ttl_s: int) -> Callable[[], Awaitable[object]]:
-        number = await self.grant(ttl_s)
-        return lambda: self._client.lease_keepalive(number)
+    def renewal(self, lease: int) -> Callable[[], Awaitable[object]]:
+        return lambda: self._client.lease_keepalive(lease)
 
     async def grant(self, ttl_s: int) -> int:
         return await self._client.lease_grant(ttl_s)
@@ -166,8 +165,8 @@ class EtcdDriver:
     def value_of(self, event: pb.Event) -> bytes:
         return bytes(event.kv.value)
 
-    async def lease(self, ttl_s: int) -> Callable[[], Awaitable[object]]:
-        request = pb.LeaseKeepAliveRequest(ID=await self.grant(ttl_s))
+    def renewal(self, lease: int) -> Callable[[], Awaitable[object]]:
+        request = pb.LeaseKeepAliveRequest(ID=lease)
         stream = self._client.stream('Lease/LeaseKeepAlive')
 
         def renew() -> Awaitable[object]:

@@ -1,50 +1,46 @@
-"""Get one 256-byte key, linearizable and serializable, with 1, 100 and 1000 clients."""
+"""Get keys, linearizable and serializable. The clients read one key after the other."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import itertools
+from functools import partial
 from typing import Any
 
-from bench.common import VALUE, Settings, Target, compare, go, latencies, load, now, reusing, split
+from bench.common import Settings, Target, clients_of, compare, go, latencies, load, now, put_all, reusing, shares_of
+from bench.drivers import Driver
 from bench.figures import Figures
-from bench.put import CONNECTIONS_MAX, PROCESSES
+from bench.sizes import GET, Size
 
 
 async def worker(target: Target, options: dict[str, Any], pipe: Any) -> list[float]:
-    drivers = await target.drivers(options['connections'])
-    await drivers[0].put(b'bench', VALUE)
+    size = options['size']
+    share = options['clients']
+    keys = [b'bench/%d' % n for n in range(size.keys)]
+    turns = itertools.cycle(keys)
     times: list[float] = []
-    await go(pipe)
-    end = now() + options['seconds']
 
-    async def one(number: int) -> None:
-        get = drivers[number % len(drivers)].get
+    async def one(driver: Driver) -> None:
         while (started := now()) < end:
-            await get(b'bench', serializable=options['serializable'])
+            await driver.get(next(turns), serializable=options['serializable'])
             times.append(now() - started)
 
-    await asyncio.gather(*(one(i) for i in range(options['clients'])))
-    for driver in drivers:
-        await driver.close()
+    async with contextlib.AsyncExitStack() as stack:
+        clients = await clients_of(target, options, stack)
+        await put_all(clients[share.start], keys[share.start :: share.step], size.value)
+        await go(pipe)
+        end = now() + options['seconds']
+        await asyncio.gather(*map(one, clients.values()))
     return times
-
-
-def measure(target: Target, clients: int, seconds: float, serializable: bool) -> list[float]:
-    shares = split(clients, PROCESSES if clients > 1 else 1)
-    connections = split(min(clients, CONNECTIONS_MAX), len(shares))
-    options = [
-        {'clients': c, 'connections': n, 'seconds': seconds, 'serializable': serializable}
-        for c, n in zip(shares, connections, strict=True)
-    ]
-    return [t for result in load(worker, target, options) for t in result]
 
 
 @reusing
 def run(settings: Settings) -> None:
-    for serializable in (False, True):
-        for clients in (1, 10) if settings.smoke else (1, 100, 1000):
+    def rate(size: Size, target: Target, *, serializable: bool) -> Figures:
+        shares = shares_of(size, seconds=settings.seconds, serializable=serializable)
+        return latencies(settings.seconds, [t for times in load(worker, target, shares) for t in times])
 
-            def rate(target: Target, clients: int = clients, serializable: bool = serializable) -> Figures:
-                return latencies(settings.seconds, measure(target, clients, settings.seconds, serializable))
-
-            compare(settings, 'get-serializable' if serializable else 'get', f'{clients} clients', rate)
+    for bench, serializable in (('get', False), ('get-serializable', True)):
+        for case, size in settings.cases_of(GET).items():
+            compare(settings, bench, case, partial(rate, size, serializable=serializable))

@@ -8,21 +8,16 @@ A table stands between `<!-- bench NAME -->` and `<!-- end -->`. `bench/contents
 
 from __future__ import annotations
 
-import contextlib
-import datetime
 import io
 import json
 import math
 import os
-import platform
 import re
 import shlex
 import subprocess
 import sys
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 import psutil
 from rich.console import Console
@@ -32,10 +27,9 @@ from bench.common import CannotRun, now
 from bench.contents import SUMMARY, TABLES
 from bench.figures import OUTPUT, Figures, Result
 from bench.goals import Goal, goals_of
+from bench.measurement import ROOT, Measurement, about_now
 from bench.tables import Record
-from kcore import __version__
 
-ROOT = Path(__file__).parents[1]
 PAGE = ROOT / 'docs' / 'evidence' / 'benchmarks.md'
 PAGES = (PAGE, ROOT / 'docs/reference/performance.md', ROOT / 'README.md')
 RESULTS = ROOT / 'bench' / 'results'
@@ -47,21 +41,6 @@ BUSY_PERCENT = 10
 Run = Callable[[Sequence[str]], list[Record]]
 
 
-@dataclass(frozen=True)
-class Measurement:
-    about: dict[str, Any]
-    """Kubeling's version, the date, the machine, how busy that was, and the minutes that the run took."""
-    records: list[Record]
-
-    def save(self, file: Path) -> None:
-        file.write_text(''.join(f'{json.dumps(line, ensure_ascii=False)}\n' for line in (self.about, *self.records)))
-
-    @staticmethod
-    def load(file: Path) -> Measurement:
-        about, *records = map(json.loads, file.read_text().splitlines())
-        return Measurement(about, records)
-
-
 def stored(folder: Path = RESULTS) -> dict[str, Measurement]:
     return {name: Measurement.load(file) for name in TABLES if (file := folder / f'{name}.jsonl').exists()}
 
@@ -70,7 +49,11 @@ def run_benchmark(argv: Sequence[str]) -> list[Record]:
     """Run a benchmark in its own process, so that it inherits no heap from the one before. Raises CannotRun."""
     print(f'bench: python -m bench {shlex.join(argv)}', file=sys.stderr, flush=True)
     done = subprocess.run(
-        [sys.executable, '-m', 'bench', *argv], cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False
+        [sys.executable, '-m', 'bench', *argv, '--save', os.devnull],
+        cwd=ROOT,
+        stdout=subprocess.PIPE,
+        text=True,
+        check=False,
     )
     if OUTPUT.as_json:
         print(done.stdout, end='', flush=True)
@@ -86,8 +69,7 @@ def measure(name: str, runs: int = RUNS, more: Sequence[str] = (), run: Run = ru
     began = now()
     metrics = {metric for view in table.views for metric in view.metrics}
     records = [r for command in table.commands for r in _repeated([*shlex.split(command), *more], runs, metrics, run)]
-    about = {'date': f'{datetime.datetime.now(datetime.UTC):%F}', **machine(), 'busy_percent': round(busy)}
-    return Measurement(about | {'version': __version__, 'minutes': math.ceil((now() - began) / 60)}, records)
+    return Measurement(about_now() | {'busy_percent': round(busy), 'minutes': math.ceil((now() - began) / 60)}, records)
 
 
 def _repeated(argv: Sequence[str], runs: int, metrics: set[str], run: Run) -> list[Record]:
@@ -100,17 +82,6 @@ def _repeated(argv: Sequence[str], runs: int, metrics: set[str], run: Run) -> li
         if min((r['runs'] for r in tables.medians(records)), default=0) <= done:
             raise CannotRun(f'a figure of {argv[0]} is missing')
     return [{key: value for key, value in r.items() if key != 'ratio'} for r in tables.medians(records)]
-
-
-def machine() -> dict[str, str]:
-    processor = platform.machine()
-    with contextlib.suppress(FileNotFoundError):
-        named = re.search(r'model name\s*: (.+)', Path('/proc/cpuinfo').read_text())
-        if named:
-            processor = re.sub(r'\((R|TM)\)| Processor', '', named[1])
-    release = '.'.join(platform.release().split('.')[:2])
-    system = f'{os.cpu_count()} cores, {platform.system()} {release}, Python {platform.python_version()}'
-    return {'processor': processor, 'system': system}
 
 
 def written(text: str, results: Mapping[str, Measurement]) -> str:
@@ -205,4 +176,9 @@ def write(pictures: Sequence[str] = ()) -> None:
     for name in PICTURES.keys() & pictures:
         from bench import plot  # noqa: PLC0415 — needs matplotlib
 
-        plot.draw(name, results[name].records, PAGE.with_name(PICTURES[name]), caption(name, results[name]))
+        records = results[name].records
+        if name == 'watch':
+            picture = plot.of_runs({'': [r for r in records if r['case'].endswith('16 writers')]})
+        else:
+            picture = plot.of_advantages(records)
+        plot.save(picture, PAGE.with_name(PICTURES[name]), caption(name, results[name]))

@@ -1,74 +1,68 @@
-"""Put 256 bytes through the leader, with 1, 100 and 1000 clients; then memory and disk after 100,000 distinct keys."""
+"""Put new keys through the leader; then memory and disk after a number of distinct keys."""
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
-from bench.common import VALUE, Settings, Target, compare, go, latencies, load, now, reusing, split
+from bench.common import Settings, Target, clients_of, compare, go, latencies, load, now, reusing, shares_of
+from bench.drivers import Driver
 from bench.figures import Figures
+from bench.sizes import FILL, PUT, Size
 from scripts.lab.live_files import paths_below, stats_of
 from scripts.lab.usage import rss_mb
 
-CONNECTIONS_MAX = 100
-"""Most connections of a run. At 1000 clients ten share one, as in etcd's own benchmark."""
-PROCESSES = 2
-KEYS = 100_000
-
 
 async def worker(target: Target, options: dict[str, Any], pipe: Any) -> list[float]:
-    drivers = await target.drivers(options['connections'])
+    value = options['size'].value
     times: list[float] = []
-    await go(pipe)
-    end = now() + options['seconds']
 
-    async def one(number: int) -> None:
-        put = drivers[number % len(drivers)].put
+    async def one(number: int, driver: Driver) -> None:
         n = 0
         while (started := now()) < end:
             n += 1
-            await put(f'bench/{options["share"]}/{number}/{n}'.encode(), VALUE)
+            await driver.put(f'bench/{options["prefix"]}{number}/{n}'.encode(), value)
             times.append(now() - started)
 
-    await asyncio.gather(*(one(i) for i in range(options['clients'])))
-    for driver in drivers:
-        await driver.close()
+    async with contextlib.AsyncExitStack() as stack:
+        clients = await clients_of(target, options, stack)
+        await go(pipe)
+        end = now() + options['seconds']
+        await asyncio.gather(*map(one, clients, clients.values()))
     return times
 
 
-def measure(target: Target, clients: int, seconds: float, prefix: str = '') -> list[float]:
-    shares = split(clients, PROCESSES if clients > 1 else 1)
-    connections = split(min(clients, CONNECTIONS_MAX), len(shares))
-    options = [
-        {'clients': c, 'connections': n, 'seconds': seconds, 'share': f'{prefix}{i}'}
-        for i, (c, n) in enumerate(zip(shares, connections, strict=True))
-    ]
-    return [t for result in load(worker, target, options) for t in result]
+def measure(target: Target, size: Size, seconds: float, prefix: str = '') -> list[float]:
+    return [t for times in load(worker, target, shares_of(size, seconds=seconds, prefix=prefix)) for t in times]
 
 
 @reusing
 def rates(settings: Settings) -> None:
-    for clients in (1, 10) if settings.smoke else (1, 100, 1000):
+    def rate(size: Size, target: Target) -> Figures:
+        return latencies(settings.seconds, measure(target, size, settings.seconds))
 
-        def rate(target: Target, clients: int = clients) -> Figures:
-            return latencies(settings.seconds, measure(target, clients, settings.seconds))
-
-        compare(settings, 'put', f'{clients} clients', rate)
+    for case, size in PUT.cases(settings.sizes._replace(keys=()), smoke=settings.smoke).items():
+        compare(settings, 'put', case, partial(rate, size))
 
 
 def run(settings: Settings) -> None:
-    rates(settings)
-    keys = 1_000 if settings.smoke else KEYS
-    once = replace(settings, runs=1)  # memory and disk hardly vary
-    compare(once, 'put', f'{keys} keys', lambda target: size(target, keys), 'rss_mb', each_s=3 + keys / 8000)
+    """Measure rates and space. --keys selects the space alone, and the other sizes without it the rates."""
+    if not settings.sizes.keys:
+        rates(settings)
+    if settings.sizes.keys or not any(settings.sizes):
+        repeated = settings if settings.sizes.keys else replace(settings, runs=1)  # memory and disk hardly vary
+        for case, size in settings.cases_of(FILL).items():
+            compare(repeated, 'put', case, partial(space, size), 'rss_mb', each_s=3 + size.keys / 8000)
 
 
-def size(target: Target, keys: int) -> Figures:
-    """Memory and disk of the biggest member after `keys` distinct puts."""
+def space(size: Size, target: Target) -> Figures:
+    """Memory and disk of the biggest member after the puts of distinct keys."""
     figures = Figures()
     started = now()
-    load(filler, target, [{'keys': k, 'share': i} for i, k in enumerate(split(keys, PROCESSES))])
+    load(filler, target, shares_of(size))
     took = now() - started
     asyncio.run(asyncio.sleep(1.0))
     members = [stats_of(paths_below(path)) for path in target.data.iterdir() if path.is_dir()]
@@ -77,15 +71,17 @@ def size(target: Target, keys: int) -> Figures:
     return figures
 
 
-async def filler(target: Target, options: dict[str, Any], pipe: Any) -> int:
+async def filler(target: Target, options: dict[str, Any], pipe: Any) -> None:
+    size = options['size']
+    value = size.value
+    share = options['clients']
+    numbers = iter(range(len(range(share.start, size.keys, share.step))))
     driver = await target.open()
     await go(pipe)
-    numbers = iter(range(options['keys']))
 
     async def one() -> None:
         for n in numbers:
-            await driver.put(f'fill/{options["share"]}/{n:08d}'.encode(), VALUE)
+            await driver.put(f'fill/{share.start}/{n:08d}'.encode(), value)
 
-    await asyncio.gather(*(one() for _ in range(200)))
+    await asyncio.gather(*(one() for _ in share))
     await driver.close()
-    return int(options['keys'])

@@ -1,7 +1,7 @@
 """The space that one member's tables take, and its restart after `kill -9`, until it has acknowledged a put.
 
-The keys are random, and the values have 1,000 random bytes. Each kill directly follows a burst of puts, so that the
-member has entries of its log to replay. The files stay in the page cache.
+Keys and values are random. Each kill directly follows a burst of puts, so that the member
+has entries of its log to replay. The files stay in the page cache.
 """
 
 from __future__ import annotations
@@ -16,15 +16,13 @@ from typing import Any
 
 from bench.common import STORE_ERRORS, Settings, Target, compare, go, load, now
 from bench.figures import Figures
+from bench.sizes import RESTART, Size, Sizes
 from kcore.env import Env
 from kcore.etcd.client import Client
 from scripts.lab.usage import cpu_s
 
-KEYS = 100_000
 MANY_KEYS = 1_000_000
 """The size of a case that runs only if `--case` names it, because it takes many minutes to fill."""
-VALUE_BYTES = 1_000
-CLIENTS = 200
 RESTARTS = 3
 BURST_SHARE = 0.01
 """The share of the keys that is written between two restarts."""
@@ -40,9 +38,9 @@ async def filler(target: Target, options: dict[str, Any], pipe: Any) -> None:
 
     async def one() -> None:
         for _ in numbers:
-            await driver.put(b'/fill/%016x' % rng.getrandbits(64), rng.randbytes(VALUE_BYTES))
+            await driver.put(b'/fill/%016x' % rng.getrandbits(64), rng.randbytes(options['size'].value_bytes))
 
-    await asyncio.gather(*(one() for _ in range(CLIENTS)))
+    await asyncio.gather(*(one() for _ in range(options['size'].clients)))
     await driver.close()
 
 
@@ -68,13 +66,13 @@ async def tables_bytes(target: Target) -> int:
         return int((await client.call('Maintenance/Status')).dbSize)
 
 
-def measure(keys: int, target: Target) -> Figures:
+def measure(size: Size, target: Target) -> Figures:
     assert target.restart is not None, 'the benchmark has started this store'
-    bursts = [int(keys * BURST_SHARE)] * (RESTARTS - 1)
+    bursts = [int(size.keys * BURST_SHARE)] * (RESTARTS - 1)
     wall = []
     cpu = []
-    for seed, count in enumerate([keys - sum(bursts), *bursts]):
-        load(filler, target, [{'keys': count, 'seed': seed}])
+    for seed, count in enumerate([size.keys - sum(bursts), *bursts]):
+        load(filler, target, [{'keys': count, 'seed': seed, 'size': size}])
         pid = target.restart()
         began = now()
         asyncio.run(first_put(target))
@@ -92,7 +90,10 @@ def measure(keys: int, target: Target) -> Figures:
 
 def run(settings: Settings) -> None:
     ours, *peers = (replace(side, start=partial(side.start, members=1)) for side in settings.sides)
-    alone = replace(settings, ours=ours, peers=tuple(peers), runs=1)  # each run restarts several times
-    sizes = (KEYS,) if settings.cases is None else (KEYS, MANY_KEYS)
-    for keys in (1_000,) if settings.smoke else sizes:
-        compare(alone, 'restart', f'{keys} keys', partial(measure, keys), 'cpu_ms', each_s=6 + keys / 4_000)
+    runs = settings.runs if any(settings.sizes) else 1  # each run restarts several times
+    alone = replace(settings, ours=ours, peers=tuple(peers), runs=runs)
+    cases = settings.cases_of(RESTART)
+    if settings.cases is not None and not (settings.smoke or any(settings.sizes)):
+        cases |= RESTART.cases(Sizes(keys=(MANY_KEYS,)))
+    for case, size in cases.items():
+        compare(alone, 'restart', case, partial(measure, size), 'cpu_ms', each_s=6 + size.keys / 4_000)

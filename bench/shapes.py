@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
 from typing import NamedTuple
 
 VALUE_BYTES = 256
@@ -67,15 +66,13 @@ def chosen(watchers: int, writers: int, value_bytes: int) -> Case:
     return Case(watchers, connections, math.ceil(puts_per_s), writers, value_bytes=value_bytes)
 
 
-def beyond_limits(watchers: Sequence[int], writers: int, value_bytes: int) -> str:
+def beyond_limits(watchers: int, writers: int, value_bytes: int) -> str:
     """Which limit a user's numbers pass, if any."""
-    if not all(1 <= count <= WATCHERS_MAX for count in watchers):
+    if not 1 <= watchers <= WATCHERS_MAX:
         return f'--watchers takes 1 to {WATCHERS_MAX}'
     if not 1 <= writers <= WRITERS_MAX:
         return f'--writers takes 1 to {WRITERS_MAX}'
-    if not VALUE_BYTES_MIN <= value_bytes <= VALUE_BYTES_MAX:
-        return f'--value-bytes takes {VALUE_BYTES_MIN} to {VALUE_BYTES_MAX}'
-    if max(watchers) * writers * value_bytes > IN_FLIGHT_MIB_MAX * 2**20:
-        product = f'{max(watchers)} watchers × {writers} writers × {value_bytes} bytes'
+    if watchers * writers * value_bytes > IN_FLIGHT_MIB_MAX * 2**20:
+        product = f'{watchers} watchers × {writers} writers × {value_bytes} bytes'
         return f'{product} is over {IN_FLIGHT_MIB_MAX} MiB in flight; lower one'
     return ''

@@ -67,8 +67,15 @@ def _median(same: Sequence[Record]) -> Record:
     for side in ('', 'peer_'):
         values = [r[f'{side}value'] for r in same if f'{side}value' in r]
         if values:
-            merged |= {f'{side}value': statistics.median(values), f'{side}range': [min(values), max(values)]}
+            ends = [end for r in same if f'{side}value' in r for end in range_of(r, side)]
+            merged |= {f'{side}value': statistics.median(values), f'{side}range': [min(ends), max(ends)]}
     return merged
+
+
+def range_of(record: Record, side: str = '') -> tuple[float, float]:
+    """The lowest run of a figure and the highest. `side` is 'peer_' for those of the peer."""
+    low, high = record.get(f'{side}range') or [record[f'{side}value']] * 2
+    return low, high
 
 
 def table(view: View, records: Sequence[Record]) -> str:
@@ -91,7 +98,7 @@ def markdown(lines: Sequence[Sequence[str]]) -> str:
 
 
 def _grid(rows: Mapping[str, Row], columns: Sequence[str]) -> list[list[str]]:
-    spreads = {case: _spread(row.get(columns[0], {})) for case, row in rows.items()}
+    spreads = {case: spread(row.get(columns[0], {})) for case, row in rows.items()}
     width = 1 + len(columns) + any(spreads.values())
     lines = [['case', *map(heading, columns), 'spread ±%']]
     for case, row in rows.items():
@@ -125,7 +132,7 @@ def heading(column: str) -> str:
 
 
 def singular(case: str) -> str:
-    return re.sub(r'\b1([ -](?:client|watcher|writer|contender|connection|core|process))e?s\b', r'1\1', case)
+    return re.sub(r'\b1([ -](?:client|watcher|writer|contender|connection|core|process|key))e?s\b', r'1\1', case)
 
 
 def cell(record: Record) -> str:
@@ -138,7 +145,7 @@ def cell(record: Record) -> str:
     return text
 
 
-def _spread(record: Record) -> str:
+def spread(record: Record) -> str:
     """Half the distance from the lowest run to the highest, in percent of the median."""
     sides = [(record[f'{side}value'], *record[f'{side}range']) for side in ('', 'peer_') if f'{side}range' in record]
     shares = [f'{50 * (high - low) / median:.0f}' for median, low, high in sides if median]

@@ -34,13 +34,12 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from bench import running
-from bench.common import CannotRun, Settings, Target, compare, go, load, now, percentile, reusing, split
+from bench.common import PROCESSES, CannotRun, Settings, Target, compare, go, load, now, percentile, reusing, split
 from bench.drivers import PREFIX, Driver
 from bench.figures import Figures
 from bench.shapes import CASES, SMOKE, Case
 from scripts.lab.usage import cpu_s
 
-PROCESSES = 2
 KEY = b'bench-watch'
 STAMP = struct.Struct('d')
 """The beginning of a put's value: the time of its start, on the machine's monotonic clock."""

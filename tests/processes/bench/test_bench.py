@@ -16,6 +16,7 @@ from bench.catalogue import BENCHMARKS
 from bench.common import CannotRun, Settings
 from bench.control_plane.setups import Setup
 from bench.figures import Figures, Result
+from bench.sizes import WORKS
 from tests.support.paths import ROOT
 from tests.support.repetitions import in_ci
 
@@ -49,6 +50,14 @@ def test_a_benchmark_runs_and_prints_figures(name: str):
     assert figures
     for figure in figures:
         assert {'bench', 'case', 'metric', 'value', 'runs'} <= figure.keys()
+
+
+@pytest.mark.parametrize('name', in_ci(['get'], of=list(WORKS)))
+def test_a_benchmark_of_the_store_takes_clients_and_sizes(name: str):
+    cases = {figure['case'] for figure in bench(name, '--clients=3', '--keys=7', '--value-bytes=99')}
+    [case] = cases
+    assert {'7 keys', '99 bytes'} < set(case.split(', '))
+    assert '3 c' in case
 
 
 @pytest.mark.repetition

@@ -7,7 +7,6 @@ from bench import goals, page
 from bench.beside import busy_loops
 from bench.common import CannotRun
 from bench.contents import SUMMARY, TABLES
-from bench.figures import Figures, Result
 from bench.tables import targets
 from kcore import __version__
 
@@ -84,25 +83,12 @@ def test_every_column_of_a_table_has_a_figure():
             assert filled == set(view.columns.split()), f'{name}: a metric is misspelt, or was not measured'
 
 
-def test_the_picture_of_watches_has_a_curve_for_each_store(tmp_path):
-    from bench import plot  # matplotlib would slow every collection
-
-    ours, theirs = (Figures({'events_per_s': [rate, 2 * rate], 'p99_ms': [3, 4]}) for rate in (900, 100))
-    cases = ('1 watchers, 16 writers', '100 watchers, 16 writers', '1000 watchers, own connections')
-    records = [r for case in cases for r in Result('watch', case, ours, ('etcd 3.4', theirs)).records()]
-    plot.draw('watch', records, tmp_path / 'watch.svg', 'a <small> machine')
-    svg = (tmp_path / 'watch.svg').read_text()
-    assert svg.count('>Kubeling, shared connections<') == svg.count('>etcd 3.4, shared connections<') == 1
-    assert 'own connections' not in svg
-    assert 'a &lt;small&gt; machine' in svg
-
-
 def test_the_picture_against_kubernetes_says_how_many_times_better_each_figure_is(tmp_path):
-    from bench import plot
+    from bench import plot  # matplotlib would slow every collection
 
     values = {'ops_per_s': 7000, 'cpu_us': 125, 'p99_ms': 2000}
     records = [record(values[metric], metric, 1, 'control-plane', row) for row in plot.ROWS for metric in values]
-    plot.draw('control-plane', records, tmp_path / 'a.svg', '')
+    plot.save(plot.of_advantages(records), tmp_path / 'a.svg', '')
     svg = (tmp_path / 'a.svg').read_text()
     assert [svg.count(f'>{times}×<') for times in (7, 8, 0.5)] == [len(plot.ROWS)] * 3
 

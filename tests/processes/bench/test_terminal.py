@@ -16,6 +16,7 @@ from rich.console import Console
 from bench import display, options, page
 from bench.common import kstore
 from bench.figures import Figures, Result
+from bench.measurement import Measurement
 from kcore.env import Env
 from kstore.client import StoreClient
 from scripts.lab.waiting import until_sync
@@ -52,6 +53,19 @@ def test_the_tables_of_all_stored_results_fit_and_cut_no_figure(width):
         ('watch --seconds nan', '--seconds takes a positive number'),
         ('watch --endpoints localhost', 'is not HOST:PORT'),
         ('put --short', 'are options of watch'),
+        ('watch --clients 3', 'its clients are --watchers and --writers'),
+        ('ingress --value-bytes 100', 'are options of put, get'),
+        ('get --clients 0', '--clients takes 1 to'),
+        ('cas --keys -1', '--keys takes 1 to'),
+        ('put --value-bytes 1000000', 'MiB in flight'),
+        ('restart --value-bytes 65536', 'MiB in the store; lower --keys'),
+        ('lease --value-bytes 100', 'a lease has no value'),
+        ('put --plot a.pdf', 'ends in .svg or .png'),
+        ('put --save /no/such/folder/a', 'cannot write'),
+        ('put a.jsonl', '--save FILE saves'),
+        ('compare a.jsonl', 'takes two files'),
+        ('compare --plot a.jsonl b.jsonl', 'write it after the files'),
+        ('compare --runs 3', 'measures nothing'),
     ],
 )
 def test_nonsense_is_refused_with_the_limit(arguments, complaint, monkeypatch, capsys):
@@ -64,7 +78,7 @@ def test_nonsense_is_refused_with_the_limit(arguments, complaint, monkeypatch, c
 def test_a_terminal_gets_the_time_left_and_a_table_without_json(tmp_path):
     screen, terminal = os.openpty()
     termios.tcsetwinsize(terminal, (40, 200))
-    arguments = ['-m', 'bench', 'watch', '--watchers', '20', '--seconds', '0.2']
+    arguments = ['-m', 'bench', 'watch', '--watchers', '20', '--seconds', '0.2', '--save', os.devnull]
     raw = b''
     with started(arguments, tmp_path, env={'TERM': 'xterm'}, output=terminal) as command:
         os.close(terminal)
@@ -105,7 +119,7 @@ def test_a_running_store_has_its_earlier_contents_afterwards(store, protocol, en
     [(host, port)] = store.endpoints
     seconds = '60' if ending == 'SIGTERM' else '0.2'
     arguments = f'-m bench watch --endpoints {host}:{port} --protocol {protocol} --watchers 3 --seconds {seconds}'
-    with started(arguments.split(), tmp_path) as command:
+    with started([*arguments.split(), '--save', str(tmp_path / 'run')], tmp_path) as command:
         if ending == 'SIGTERM':
             during = until_sync(lambda: contents(store.endpoints), lambda found: found != before, every_s=0.1)
             [key] = during.keys() - before.keys()
@@ -116,6 +130,7 @@ def test_a_running_store_has_its_earlier_contents_afterwards(store, protocol, en
     assert 'Traceback' not in command.output()
     if ending == 'by itself':
         assert json.loads(command.output().splitlines()[0])['metric'] == 'events_per_s', command.output()
+        assert Measurement.load(tmp_path / 'run').records[0]['case'] == '3 watchers, 16 writers'
 
 
 def test_a_dead_endpoint_is_named_in_one_line(tmp_path):

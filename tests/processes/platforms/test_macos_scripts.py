@@ -102,7 +102,7 @@ def test_chaos_fills_a_disk_and_names_the_faults_that_it_leaves_out(mac):
 
 
 def test_the_watch_benchmark_measures_the_cpu_of_the_store(mac):
-    said = mac.python('-m', 'bench', 'watch', '--watchers=10', '--seconds=0.5')
+    said = mac.python('-m', 'bench', 'watch', '--watchers=10', '--seconds=0.5', '--save=/dev/null')
     figures = [json.loads(line) for line in said.splitlines() if line.startswith('{')]
     assert {figure['metric'] for figure in figures if figure['value'] > 0} >= {'events_per_s', 'cluster_us'}, said
 
