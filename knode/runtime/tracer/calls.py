@@ -16,10 +16,11 @@ from knode.runtime.tracer.files import attributes, listing, naming, opening, sta
 from knode.runtime.tracer.processes import ids, machine, pids, programs, signals
 from knode.runtime.tracer.processes.ipc import Ipc
 from knode.runtime.tracer.rows import Row, if_among, if_flags, if_given, with_error
-from knode.runtime.tracer.sockets import inet, ipv6_headers, unix
-from knode.runtime.tracer.sockets.inet import Connections, Messages
+from knode.runtime.tracer.sockets import ipv6_headers, messages, unix
+from knode.runtime.tracer.sockets.inet import Connections
 from knode.runtime.tracer.sockets.interfaces import IOCTLS
 from knode.runtime.tracer.sockets.known import RECENT_MAX
+from knode.runtime.tracer.sockets.messages import Messages
 from knode.runtime.tracer.sockets.unix import Unix
 
 NEWEST = 462
@@ -27,21 +28,22 @@ NEWEST = 462
 
 _AF_NETLINK = 16
 _IF_OF_MACHINE = if_among(
-    {0: [_AF_NETLINK], 2: [machine.NETLINK_AUDIT, inet.NETLINK_SOCK_DIAG]}, otherwise=if_among({0: [inet.AF_PACKET]})
+    {0: [_AF_NETLINK], 2: [machine.NETLINK_AUDIT, messages.NETLINK_SOCK_DIAG]},
+    otherwise=if_among({0: [messages.AF_PACKET]}),
 )
 _CLONE_UNTRACED = 0x800000
 _FS_IOC_SETFLAGS = 0x40086602
 _FS_IOC_FSSETXATTR = 0x401C5820
 _IF_CHATTR = with_error(errno.ENOTSUP, {1: (_FS_IOC_SETFLAGS, _FS_IOC_FSSETXATTR)})
 """These requests would change a file of the image through a descriptor for reading."""
-_IF_ADDRESS_OR_MUSL = if_among({2: [inet.MUSL_NETLINK_BYTES], 3: [socket.MSG_DONTWAIT]}, otherwise=if_given(4))
+_IF_ADDRESS_OR_MUSL = if_among({2: [messages.MUSL_NETLINK_BYTES], 3: [socket.MSG_DONTWAIT]}, otherwise=if_given(4))
 _IF_FIRST_IS_1 = if_among({0: [1]})
 _IF_SECOND_IS_1 = if_among({1: [1]})
 _IF_CLOCK_OF_1 = if_among({0: pids.CLOCKS_OF_INIT})
 _IF_INTERFACE_OR_PID = if_among({1: (*IOCTLS, *pids.IOCTLS)})
 _IF_ABOUT_INTERFACES = if_among(
-    {1: [inet.SOL_NETLINK], 2: [inet.NETLINK_GET_STRICT_CHK, inet.NETLINK_ADD_MEMBERSHIP]},
-    otherwise=if_among({1: [socket.SOL_SOCKET], 2: [inet.SO_BINDTODEVICE]}),
+    {1: [messages.SOL_NETLINK], 2: [messages.NETLINK_GET_STRICT_CHK, messages.NETLINK_ADD_MEMBERSHIP]},
+    otherwise=if_among({1: [socket.SOL_SOCKET], 2: [messages.SO_BINDTODEVICE]}),
 )
 _IF_SERVED_OPTION = if_among({1: [socket.IPPROTO_IPV6], 2: list(ipv6_headers.OPTIONS)}, otherwise=_IF_ABOUT_INTERFACES)
 

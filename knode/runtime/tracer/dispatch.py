@@ -19,7 +19,8 @@ from knode.runtime.tracer.processes.pids import Ioctls
 from knode.runtime.tracer.rows import always
 from knode.runtime.tracer.sockets import devices
 from knode.runtime.tracer.sockets.addresses import PodView
-from knode.runtime.tracer.sockets.inet import Connections, Messages
+from knode.runtime.tracer.sockets.inet import Connections
+from knode.runtime.tracer.sockets.messages import Messages
 from knode.runtime.tracer.sockets.router import Router
 from knode.runtime.tracer.sockets.tables import SocketTables
 from knode.runtime.tracer.sockets.unix import Unix

@@ -60,3 +60,13 @@ def translated(t: PodThread, header: bytes, translate: Callable[[Control], Contr
         return header
     buffer, _ = pack(real)
     return header[: -END.size] + END.pack(t.put(buffer), len(buffer), flags)
+
+
+def extended(t: PodThread, header: bytes, message: Control) -> bytes:
+    """Add to the messages that a thread sends. header: as for `translated`. Raises OSError."""
+    address, size, flags = END.unpack(header[-END.size :])
+    given = unpack(t.read(address, size)) if 0 < size <= BYTES_MAX else ()
+    buffer, is_cut = pack([*given, message])
+    if is_cut or size > BYTES_MAX:
+        raise failure(errno.ENOBUFS)
+    return header[: -END.size] + END.pack(t.put(buffer), len(buffer), flags)

@@ -98,14 +98,16 @@ def descriptors_of(pod: Pod) -> Iterator[tuple[bytes, PodThread]]:
 class Socket:
     """One socket of the pod."""
 
-    __slots__ = ('dialled', 'family', 'heard', 'kind', 'on_localhost', 'port', 'real', 'receivers', 'senders')
+    __slots__ = ('bound', 'dialled', 'family', 'heard', 'is_sealed', 'kind', 'port', 'real', 'receivers', 'senders')
 
     def __init__(self, family: Family, kind: int) -> None:
         self.family = family
         self.kind = kind
         """SOCK_STREAM for TCP, SOCK_DGRAM for UDP, SOCK_RAW for other IP sockets, ROUTING, or 0 for any other."""
-        self.on_localhost: Endpoint | None = None
-        """The real endpoint, if the pod has bound it to localhost."""
+        self.bound: Endpoint | None = None
+        """The real endpoint, unless only connect(2) has given it one."""
+        self.is_sealed = False
+        """Whether a UDP socket gives its peer's seal to all that it sends."""
         self.port = 0
         """The port to which the pod has bound it, as the pod sees that."""
         self.heard: Recent[Endpoint, float] | None = None

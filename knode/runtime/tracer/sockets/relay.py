@@ -24,11 +24,14 @@ from kcore.tracing.system import failure
 from knode.node.linux import host
 from knode.node.linux.loopback import Endpoint
 from knode.runtime.tracer.sockets.joining import CHUNK_BYTES, join, reset_on_close
+from knode.runtime.tracer.sockets.seals import as_control
 
 Way = tuple[str, Endpoint]
 """The real address from which a relay dials, which may be empty, and the real endpoint of its server."""
 FindWay = Callable[[], Way | None]
 """Returns None while a NetworkPolicy denies the traffic. The relay's thread calls it. Raises OSError."""
+SealOf = Callable[[Endpoint], bytes]
+"""See `Seals.of`."""
 SERVERS_MAX = 256
 """The most UDP servers that one pod has relays to. The relay that was asked for longest ago gives way.
 Also the most TCP servers to which connections are withheld. Further ones time out even if a policy changes."""
@@ -57,9 +60,10 @@ def _start(function: Callable[..., None], *arguments: object) -> None:
 class Relays:
     """The relays of one pod."""
 
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, seal_of: SealOf) -> None:
         """address: the real address at which the relays listen."""
         self._address = address
+        self._seal_of = seal_of
         self._datagrams: dict[Hashable, socket.socket] = {}
         self._barriers: dict[Endpoint | None, _Barrier] = {}
 
@@ -99,7 +103,7 @@ class Relays:
                 self._datagrams.pop(next(iter(self._datagrams))).shutdown(socket.SHUT_RDWR)
         sock = socket.socket(IPV4.domain, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
         sock.bind((self._address, 0))
-        _start(_carry_datagrams, sock, find_way)
+        _start(_carry_datagrams, sock, find_way, self._seal_of)
         return sock
 
 
@@ -192,7 +196,7 @@ def _carry_connection(client: socket.socket, source: str, server: Endpoint) -> N
             join(client, outer)
 
 
-def _carry_datagrams(inner: socket.socket, find_way: FindWay) -> None:
+def _carry_datagrams(inner: socket.socket, find_way: FindWay, seal_of: SealOf) -> None:
     """Pass datagrams between the clients of `inner` and the server, until `inner` is shut down."""
     flows: dict[Endpoint, socket.socket] = {}
     while True:
@@ -205,7 +209,8 @@ def _carry_datagrams(inner: socket.socket, find_way: FindWay) -> None:
         for client, outer in flows.items():
             if outer.fileno() in ready:
                 with contextlib.suppress(OSError):  # datagrams may be lost
-                    inner.sendto(outer.recv(CHUNK_BYTES), client)
+                    seal = seal_of(client)
+                    inner.sendmsg([outer.recv(CHUNK_BYTES)], [as_control(seal)] if seal else [], 0, client)
         with contextlib.suppress(OSError):  # none waits, or it is lost
             data, client = inner.recvfrom(CHUNK_BYTES)
             if client in flows:

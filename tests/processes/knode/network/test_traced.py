@@ -10,7 +10,6 @@ import signal
 import pytest
 
 from knode.network.traced import RouteLinks
-from knode.node.linux import loopback
 from knode.runtime.tracer.sockets.known import NEWEST_KEPT
 from tests.support.knode.network.traced_hosts import POD, SERVER, Hosts
 from tests.support.knode.network.two_hosts import FAR, MACHINE
@@ -137,42 +136,3 @@ for host, room in ('::1', 99), ('::1', 42), ('::1', 0), ('::ffff:127.0.0.1', 99)
     expected = hosts.python(hosts.machine, '-c', code).communicate()[0].splitlines()
     assert r'\x07' in expected[0]
     assert hosts.output(code) == expected
-
-
-def test_only_a_pod_itself_reaches_its_localhost(hosts):
-    pod = hosts.pod("""from socket import *
-tcp, udp = create_server(('127.0.0.1', 8080)), socket(type=SOCK_DGRAM)
-udp.bind(('127.0.0.1', 8080))
-print('listening', flush=True)
-input()
-with create_connection(('127.0.0.1', 8080)) as closed:
-    closed.send(b'closed')
-still_open = create_connection(('127.0.0.1', 8080))
-still_open.send(b'open')
-socket(type=SOCK_DGRAM).sendto(b'own', ('127.0.0.1', 8080))
-print(tcp.accept()[0].recv(9), tcp.accept()[0].recv(9), udp.recvfrom(9)[0], flush=True)
-print(tcp.accept()[0].recv(9), flush=True)""")
-    assert pod.stdout.readline() == 'listening\n'
-    real = loopback.localhosts(loopback.AddressMap(0, ['10.244.0.0/16', '10.96.0.0/16']).real(POD))['127.0.0.1']
-    stranger = f"""from socket import *
-server = {real!r}, 8080
-kept = create_connection(server)
-kept.send(b'stranger')
-socket(type=SOCK_DGRAM).sendto(b'stranger', server)
-print('sent', flush=True)
-input()
-with create_connection(server, source_address=({real!r}, 0)) as forged:
-    forged.send(b'forged')
-forwarded = create_connection(server, source_address=({real!r}, 0))
-forwarded.send(b'forwarded')
-print('sent', flush=True)
-input()"""
-    outside = hosts.python(hosts.machine, '-c', stranger)
-    assert outside.stdout.readline() == 'sent\n'
-    print(file=pod.stdin, flush=True)
-    assert pod.stdout.readline() == "b'closed' b'open' b'own'\n"
-    os.kill(pod.tracer, signal.SIGSTOP)  # so that the forged connection is closed before it is judged
-    print(file=outside.stdin, flush=True)
-    assert outside.stdout.readline() == 'sent\n'
-    os.kill(pod.tracer, signal.SIGCONT)
-    assert pod.stdout.readline() == "b'forwarded'\n"

@@ -20,7 +20,7 @@ def connect():
     """Gives the client's and the server's socket of a relayed connection. Each relay's thread must end."""
     threads = threading.active_count()
     with socket.create_server(('127.0.0.1', 0)) as listener:
-        relays = Relays('127.0.0.1')
+        relays = Relays('127.0.0.1', lambda _: b'')
         yield lambda: (
             socket.create_connection(relays.to(socket.SOCK_STREAM, listener.getsockname())),
             listener.accept()[0],
