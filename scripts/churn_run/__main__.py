@@ -1,8 +1,9 @@
 """Run a default cluster with real agents and pods under steady churn, and judge whether it stays level.
 
-Each round deploys an application with kubectl, uses its Service, exec, logs and port-forward, rolls it out, and deletes
-it. After each round, the memory, descriptors, threads, disk space and files of each component are measured. None may
-grow in the last third of the run. The exit code is 1 if a verdict fails, and 2 if the run could not begin.
+Each round deploys an application with kubectl, uses its Service, exec, logs, proxy and port-forward, rolls it out, and
+deletes it. It also defines, uses and deletes a custom resource of a new name. After each round, the memory,
+descriptors, threads, disk space and files of each component are measured. None may grow in the last third of the run.
+The exit code is 1 if a verdict fails, and 2 if the run could not begin.
 """
 
 from __future__ import annotations

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import http.client
+import json
 import re
 from typing import Any
 
@@ -75,6 +76,37 @@ def _job(name: str) -> list[Obj]:
     ]
 
 
+def _definition(group: str) -> Obj:
+    """A CustomResourceDefinition with a default, a pattern, a CEL rule and a column."""
+    spec = {
+        'type': 'object',
+        'properties': {'size': {'type': 'integer', 'default': 1}, 'owner': {'type': 'string', 'pattern': group}},
+        'x-kubernetes-validations': [{'rule': 'self.size > 0', 'message': f'{group} needs a size'}],
+    }
+    version = {
+        'name': 'v1',
+        'served': True,
+        'storage': True,
+        'schema': {'openAPIV3Schema': {'type': 'object', 'properties': {'spec': spec}}},
+        'additionalPrinterColumns': [{'name': 'Size', 'type': 'integer', 'jsonPath': '.spec.size'}],
+    }
+    names = {'kind': 'Widget', 'plural': 'widgets'}
+    definition = {'group': group, 'scope': 'Namespaced', 'names': names, 'versions': [version]}
+    return _object('apiextensions.k8s.io/v1', 'CustomResourceDefinition', f'widgets.{group}', spec=definition)
+
+
+def _use_new_kind(shell: Shell, group: str) -> None:
+    shell.create(_definition(group))
+    try:
+        shell.run(f'kubectl wait --for=condition=Established crd/widgets.{group} --timeout=-1s')
+        widget = _object(f'{group}/v1', 'Widget', 'first', spec={'owner': group})
+        shell.run('kubectl apply --server-side -f -', json.dumps(widget))
+        with shell.started(f'kubectl get --watch --no-headers widgets.{group}') as line:
+            expect(line.split() == ['first', '1'], 'the widget with its default size')
+    finally:
+        shell.run(f'kubectl delete crd/widgets.{group}')
+
+
 def begin(shell: Shell) -> None:
     """Start the lasting pods, one on each node, in the namespace `default`."""
     probe = {'exec': {'command': ['true']}, 'periodSeconds': 5, 'timeoutSeconds': 30}
@@ -94,8 +126,11 @@ def play_round(shell: Shell, number: int) -> None:
         crashing = _object('v1', 'Pod', f'crashing-{number}', spec=_script('echo failed; exit 1'))
         unpullable = _object('v1', 'Pod', f'unpullable-{number}', spec=_pod_spec(f'missing:{number}'))
         shell.create(_list(*_server(web), *_job(job), crashing, unpullable))
+        _use_new_kind(shell, f'round-{number}.example.com')
         shell.run(f'kubectl rollout status deployment/{web}')
         page = shell.run(f'kubectl exec {client} -- {FETCH} http://{web}.{shell.namespace}')
+        expect('nginx' in page, 'the page of nginx')
+        page = shell.run(f'kubectl get --raw /api/v1/namespaces/{shell.namespace}/services/{web}/proxy/')
         expect('nginx' in page, 'the page of nginx')
         _fetch_through_port_forward(shell, web)
         # The reader leaves while the log is still open, as after Ctrl-C.

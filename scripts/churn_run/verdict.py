@@ -14,11 +14,12 @@ from knode.network.netns import pool
 from scripts.churn_run.samples import DESCRIPTORS, DISK, FILES, MEMORY, PROCESSES, SPARE, THREADS, Sample
 
 SHORT_WINDOWS = {
-    'KAPI_EVENT_TTL_S': '300',
-    'KAPI_HISTORY_RETENTION_S': '600',
-    'KAPI_WATCH_HISTORY_MIB': '8',
-    'KNODE_LOG_STORE_AGE_S': '600',
-    'KSTORE_LOG_KEEP_ENTRIES': '2000',
+    'KAPI_EVENT_TTL_S': '60',
+    'KAPI_HISTORY_RETENTION_S': '120',
+    'KAPI_WATCH_HISTORY_MIB': '1',
+    'KNODE_LOG_STORE_AGE_S': '120',
+    'KSTORE_COMPACT_AGE_S': '60',
+    'KSTORE_LOG_KEEP_ENTRIES': '1000',
 }
 """Settings that shorten what fills up by design, so that it is full before the last third.
 
