@@ -36,8 +36,6 @@ from kcore.network.calls import Client, NoReply, Reply
 from kcore.network.proxy_choice import ProxyChoice
 from kcore.network.trust import foreign_client
 
-CONNECTIONS_MAX = 256
-"""The most concurrent requests of one pool; further ones wait for a free connection."""
 TLS_CONTEXTS_MAX = 256
 """The most cached TLS contexts, one per CA bundle. The least recently used is evicted first."""
 _X509_V_FLAG_NO_CHECK_TIME = 0x200000
@@ -202,7 +200,7 @@ def _target_ports(group: Obj, port: Obj) -> list[int]:
 
 
 class BackendTransport:
-    """Sends requests to webhooks and aggregated servers. The connection pools open at the first use."""
+    """Sends requests to webhooks and aggregated servers. Only `kapi.waits` limits their connections."""
 
     def __init__(
         self,
@@ -224,9 +222,9 @@ class BackendTransport:
         self._disk = env.disk
         self._private = private
         self._client_cert = client_cert
-        self._services = Client(env, CONNECTIONS_MAX)
-        self._urls = Client(env, CONNECTIONS_MAX, proxies)
-        self._pods = Client(replace(env, net=pods), CONNECTIONS_MAX)
+        self._services = Client(env, 0)
+        self._urls = Client(env, 0, proxies)
+        self._pods = Client(replace(env, net=pods), 0)
         self._context = sized_cache(TLS_CONTEXTS_MAX, FILE_BYTES_MAX)(_context)
         self.detours = [] if detours is None else detours
         """While there is one, the dates of certificates are not checked: its server may live in virtual time."""

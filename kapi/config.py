@@ -181,8 +181,12 @@ class ApiConfig(Config):
     gap_dir: Path | None = Field(None, description="Directory for this server's list of gaps; see `kctl help strict`.")
     watch_history_mib: int = Field(64, ge=1, description='MiB of recent changes that are kept for watches to resume.')
     event_ttl_s: int = Field(3600, ge=10, description='Seconds that Events are kept.')
-    max_requests_inflight: int = Field(400, ge=0, description='Concurrent reads before 429; 0: no limit.')
-    max_mutating_requests_inflight: int = Field(200, ge=0, description='Concurrent writes before 429; 0: no limit.')
+    max_requests_inflight: int = Field(
+        400, ge=0, description="Seats for reads, and an administrator's limit of them; 0: no limit."
+    )
+    max_mutating_requests_inflight: int = Field(
+        200, ge=0, description='The same for writes. Both kinds share all seats.'
+    )
     request_timeout_s: float = Field(60.0, gt=0, description='Timeout of all requests except watches and streams.')
 
     @property

@@ -10,6 +10,7 @@ from typing import Any
 import orjson
 
 from kapi.backends import Backend, BackendTransport
+from kapi.waits import waiting_for
 from kcore.meta.objects import Obj
 from kcore.network.calls import SUCCESS_CODES, NoReply, call
 
@@ -71,11 +72,13 @@ async def post_review(
     bytes_max: int,
     headers: Mapping[str, str] | None = None,
 ) -> bytes:
-    """Send a review, and return the response's body. Its content type does not matter. Raises NoResponse."""
+    """Send a review, and return the response's body, whatever its type. Raises NoResponse, TooManyRequests."""
     sent = {'Content-Type': _JSON, 'Accept': f'{_JSON}, */*', **(headers or {})}
-    send = partial(transport.send, backend, 'POST', backend.path, sent, data=orjson.dumps(review), bytes_max=bytes_max)
+    data = orjson.dumps(review)
+    send = partial(transport.send, backend, 'POST', backend.path, sent, data=data, bytes_max=bytes_max)
     try:
-        reply = await call(send, timeout_s)
+        with waiting_for('a webhook', backend.shown, len(data)):
+            reply = await call(send, timeout_s)
     except NoReply as e:
         raise NoResponse(f'Post "{backend.shown}": {e}') from None
     if reply.status in SUCCESS_CODES and reply.body:

@@ -20,6 +20,7 @@ import structlog
 
 from kapi.authn import kubeconfig
 from kapi.configfile import parse_leniently
+from kapi.waits import waiting_for
 from kcore import gostruct
 from kcore.backoff import Backoff
 from kcore.env import Env
@@ -36,7 +37,6 @@ TIMEOUT_S = 30.0
 """Upstream's deadline of a call, unless an authorization webhook has its own."""
 ANSWER_BYTES_MAX = 1024 * 1024
 """The size limit of a remote service's response. A longer one is an error."""
-CONNECTIONS_MAX = 32
 ATTEMPTS = 5
 """How often a review is sent while the webhook's failure may be transient."""
 FIRST_BACKOFF_S = 0.5
@@ -77,11 +77,12 @@ class RemoteClient:
         self._timeout_s = timeout_s
         self._read_credentials = credentials
         self._credentials = credentials()
-        self._client = Client(env, CONNECTIONS_MAX, proxies)
+        self._client = Client(env, 0, proxies)
 
     async def post(self, body: Obj) -> Obj:
-        """Send a review, and return the response's JSON object. Raises RemoteError."""
-        response = await self._post_with_retries(body)
+        """Send a review, and return the response's JSON object. Raises RemoteError, TooManyRequests."""
+        with waiting_for('a webhook', self.url):
+            response = await self._post_with_retries(body)
         try:
             return gostruct.read_json(dict[str, Any], response.body)
         except gostruct.Mismatch as e:

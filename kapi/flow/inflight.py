@@ -1,7 +1,8 @@
-"""In-flight limits: caps on concurrent reads and on concurrent writes. Further requests get 429 and retry.
+"""Counts the requests in flight, and limits those of a user whom priority and fairness does not: an administrator.
 
-Watches and streams do not count; neither do the requests by which the cluster stays alive (leases, node status,
-health), so that a flood of ordinary requests never looks like dead nodes or lost leaders.
+Watches, streams and requests that wait for another server do not count. Neither do the requests by which the cluster
+stays alive (leases, node status, health), so that a flood of ordinary requests never looks like dead nodes or lost
+leaders.
 """
 
 from __future__ import annotations
@@ -30,19 +31,26 @@ def exempt(info: RequestInfo, user: User) -> bool:
 
 
 class InFlight:
-    """Counts the reads and the writes in flight, each against its limit. A limit of 0 is none."""
+    """Counts the reads and the writes in flight. A limit of 0 is none."""
 
     def __init__(self, reads_max: int, writes_max: int) -> None:
         self.limits = {'readOnly': reads_max, 'mutating': writes_max}
         self.counts = {'readOnly': 0, 'mutating': 0}
+        self._by_user: dict[tuple[str, str], int] = {}
 
-    def enter(self, info: RequestInfo) -> str:
-        """Admit a request, and return the name of its counter for `leave`. Raises FlowControlRefusal."""
+    def enter(self, info: RequestInfo, user: str, *, is_limited: bool) -> tuple[str, str]:
+        """Admit a request, and return the key for `leave`. Raises FlowControlRefusal."""
         kind = 'readOnly' if info.verb in _READS else 'mutating'
-        if 0 < self.limits[kind] <= self.counts[kind]:
-            raise FlowControlRefusal('concurrency-limit', f'the limit is {self.limits[kind]} {kind} requests at once')
+        key = kind, user
+        held = self._by_user.get(key, 0)
+        if is_limited and 0 < self.limits[kind] <= held:
+            limit = f'the limit is {self.limits[kind]} {kind} requests of one user at once'
+            raise FlowControlRefusal('concurrency-limit', limit)
+        self._by_user[key] = held + 1
         self.counts[kind] += 1
-        return kind
+        return key
 
-    def leave(self, kind: str) -> None:
-        self.counts[kind] -= 1
+    def leave(self, key: tuple[str, str]) -> None:
+        self.counts[key[0]] -= 1
+        if held := self._by_user.pop(key) - 1:
+            self._by_user[key] = held

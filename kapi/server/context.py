@@ -20,6 +20,7 @@ from kapi.registry.write import MAIN_RESOURCE_RULES, UpdateRules, WriteContext
 from kapi.requestinfo import RequestInfo
 from kapi.server.negotiation import PLAIN, Form
 from kapi.server.services import Services
+from kapi.waits import Caller
 from kcore.meta.objects import Obj
 from kcore.network.served_request import HttpRequest
 
@@ -91,6 +92,7 @@ class Context:
     """Whether the cache is known to have every write that was answered before the request came."""
     is_long_poll: bool = False
     seat: Seat | None = None
+    caller: Caller = field(default_factory=Caller)
     on_exit: list[Callable[[], None]] = field(default_factory=list)
 
     @property

@@ -25,8 +25,6 @@ from kcore.network import http
 from kcore.network.tls import Identity
 
 KUBELET_PORT = 10250
-CONNECTIONS_MAX = 256
-"""The most concurrent streams to all node agents. Further ones wait for a free connection."""
 IDLE_S = 2 * PERIOD_S
 """An unused connection outlasts the pause between two samples of usage, so that these need no TLS handshake."""
 SUMMARY_BYTES_MAX = 16 * 1024 * 1024
@@ -52,7 +50,7 @@ class KubeletCredentials(Protocol):
 
 
 class KubeletClient:
-    """One connection pool to all nodes; opened at the first use."""
+    """One connection pool to all nodes; opened at the first use. Only `kapi.waits` limits its connections."""
 
     def __init__(self, config: KubeletCredentials, env: Env) -> None:
         """Load the certificates for calls to agents. Raises BadCertificate."""
@@ -60,9 +58,7 @@ class KubeletClient:
         if config.kubelet_client_cert is not None and config.kubelet_client_key is not None:
             pair = config.kubelet_client_cert, config.kubelet_client_key
         self._identity = Identity(env, pair, (config.kubelet_ca or config.client_ca,))
-        self._pool = http.Pool(env, CONNECTIONS_MAX, idle_s=IDLE_S)
-        self._searches = http.Pool(env, 0)
-        """A separate pool for log searches, so that tails cannot use up the other. Each agent limits their number."""
+        self._pool = http.Pool(env, 0, idle_s=IDLE_S)
 
     @property
     def tls(self) -> ssl.SSLContext:
@@ -104,7 +100,7 @@ class KubeletClient:
         try:
             url = url_of(node) + AGENT_PATH
             data = orjson.dumps(search)
-            async with self._searches.request('POST', url, data=data, ssl=self.tls, timeout=timeout) as answer:
+            async with self.request('POST', url, data=data, timeout=timeout) as answer:
                 body = await http.read_all(answer, SEARCH_BYTES_MAX)
             if answer.status != 200:
                 raise Unreachable(f'status {answer.status}: {body[:200].decode(errors="replace").strip()}')
@@ -118,7 +114,6 @@ class KubeletClient:
         return found
 
     async def close(self) -> None:
-        await self._searches.close()
         await self._pool.close()
 
 

@@ -11,11 +11,12 @@ from __future__ import annotations
 import asyncio
 import math
 from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
 from functools import partial
 
 import structlog
 
-from kapi import requestinfo
+from kapi import requestinfo, waits
 from kapi.authn.user import MASTERS_GROUP
 from kapi.errors import ApiError, BadRequest, DeadlineExceeded, Unauthorized, UnknownPath, has_own_status
 from kapi.flow import inflight, work
@@ -88,10 +89,13 @@ def same_origin(ctx: Context) -> None:
 async def fairness(ctx: Context) -> None:
     """API Priority and Fairness: wait for a seat of the request's priority level. Raises FlowControlRefusal.
 
-    A watch keeps its seat only until it has begun. Other long-running requests take none.
+    A watch keeps its seat only until it has begun, and any request until it waits for another server (`kapi.waits`).
+    Other long-running requests take none. A level that is exempt has no seats, so the in-flight limit applies there.
     """
     info = ctx.info
     flow_control = ctx.server.fairness
+    caller = ctx.caller
+    caller.user = ctx.user.name
     if not info.long_running or info.verb == 'watch':
         ticket = flow_control.classify(info, ctx.user)
         flow_control.loop_budget.note_request(ticket.flow)
@@ -102,18 +106,17 @@ async def fairness(ctx: Context) -> None:
             # Any client's health probes skip the queues below, so without this limit a flood of them would
             # occupy the event loop.
             connection.flow = '' if MASTERS_GROUP in ctx.user.groups else ticket.flow
-        if not inflight.exempt(info, ctx.user):
+        if inflight.exempt(info, ctx.user):
+            caller.places = None
+        else:
             seats = _seats(ctx, ticket.level.width_max) if info.verb in _MULTI_SEAT_VERBS else 1
             ctx.seat = await flow_control.enter(ticket, seats)
-            ctx.on_exit.append(ctx.seat.leave)
+            caller.seats.append(ctx.seat.leave)
+            if not info.long_running:
+                in_flight = ctx.server.in_flight
+                key = in_flight.enter(info, caller.user, is_limited=ticket.level.exempt)
+                caller.seats.append(partial(in_flight.leave, key))
     ctx.passed_flow_control = True
-
-
-def in_flight_limit(ctx: Context) -> None:
-    """Count the request against the in-flight limit, or refuse it with 429. A request that needs no seat is exempt."""
-    if ctx.seat is not None and not ctx.info.long_running:
-        in_flight = ctx.server.in_flight
-        ctx.on_exit.append(partial(in_flight.leave, in_flight.enter(ctx.info)))
 
 
 def _seats(ctx: Context, seats_max: int) -> int:
@@ -138,6 +141,18 @@ def negotiate(ctx: Context) -> None:
         choose_form(ctx)
 
 
+def hold_place(ctx: Context) -> None:
+    """Take a place for a stream that another server feeds. Raises TooManyRequests."""
+    info = ctx.info
+    if not info.long_running or ctx.remote is not None:  # a request to an aggregated API takes its own
+        return
+    if info.subresource in requestinfo.LONG_SUBRESOURCES or info.path == requestinfo.LOG_TAIL:
+        stack = ExitStack()
+        stack.enter_context(waits.waiting_for(waits.STREAMS))
+        ctx.on_exit.append(stack.close)
+    ctx.caller.places = None  # a response that has begun cannot be refused
+
+
 PIPELINE: tuple[Stage, ...] = (
     siblings.see_earlier_writes,
     authenticate,
@@ -146,11 +161,11 @@ PIPELINE: tuple[Stage, ...] = (
     impersonate,
     faults.before_request,
     fairness,
-    in_flight_limit,
     authorize,
     causes.attribute_write,
     negotiate,
     count_long_running,
+    hold_place,
     dispatch,
     faults.before_response,
 )
@@ -158,6 +173,8 @@ PIPELINE: tuple[Stage, ...] = (
 
 async def run_stages(ctx: Context) -> None:
     """Run `PIPELINE` within the request's timeout, and then the stages' clean-ups. Raises DeadlineExceeded."""
+    ctx.caller.places = ctx.server.places
+    waits.CALLER.set(ctx.caller)
     try:
         deadline = Deadline(ctx.server.deadlines, request_timeout_s(ctx))
         with deadline:
@@ -170,6 +187,7 @@ async def run_stages(ctx: Context) -> None:
     except TimeoutError as e:
         raise DeadlineExceeded from e
     finally:
+        ctx.caller.end()
         for clean_up in ctx.on_exit:
             clean_up()
 

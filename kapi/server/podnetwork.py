@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Collection
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -63,15 +64,16 @@ def is_dialable(address: str) -> bool:
     return ip is not None and not (ip.is_loopback or ip.is_link_local or ip.is_multicast or ip.is_unspecified)
 
 
+@dataclass(frozen=True)
 class PodNetwork(RealNetwork):
-    def __init__(self, net: Network, agent: switching.Address, target: str, scheme: str) -> None:
-        """Set up connections through an agent to `target`, which is `NAMESPACE/POD` or a private address.
+    """Connections through an agent to one target."""
 
-        With the `scheme` https, the agent speaks TLS to the target.
-        """
-        self._net = net
-        self._agent = agent
-        self._path = f'/connect/{target}/{scheme}'
+    net: Network
+    agent: switching.Address
+    target: str
+    """`NAMESPACE/POD`, or a private address."""
+    scheme: str
+    """With https, the agent speaks TLS to the target."""
 
     async def connect(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
@@ -82,10 +84,11 @@ class PodNetwork(RealNetwork):
 
     async def dial(self, port: int) -> switching.DuplexStream:
         """Open a connection to a port of the pod, through its agent. Raises OSError."""
-        headers = [('Host', self._agent.host), ('Connection', 'Upgrade'), ('Upgrade', 'tcp')]
+        headers = [('Host', self.agent.host), ('Connection', 'Upgrade'), ('Upgrade', 'tcp')]
+        path = f'/connect/{self.target}/{self.scheme}/{port}'
         try:
             async with asyncio.timeout(2 * CONNECT_TIMEOUT_S):
-                answer = await switching.dial_upgrade(self._net, self._agent, ('POST', f'{self._path}/{port}'), headers)
+                answer = await switching.dial_upgrade(self.net, self.agent, ('POST', path), headers)
                 if answer.status != 101:
                     try:
                         raise OSError((await answer.body(REFUSAL_BYTES_MAX)).decode(errors='replace'))
@@ -96,33 +99,32 @@ class PodNetwork(RealNetwork):
         return answer.connection
 
     def connector(self, connections: int, idle_s: float) -> aiohttp.BaseConnector:
-        return NetworkConnector(self, force_close=True)
+        return NetworkConnector(self, keepalive_timeout=idle_s)
 
 
+@dataclass(frozen=True)
 class MachineNetwork(RealNetwork):
     """The proxy's connections from this machine to a workload."""
 
-    def __init__(self, net: Network) -> None:
-        self._net = net
+    net: Network
 
     async def connect(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
     ) -> tuple[asyncio.Transport, asyncio.Protocol]:
         """Connect a protocol that also learns of a reset below TLS. Raises OSError."""
         protocol = factory()
-        return await endings.connect(self._net, protocol, host, port, tls), protocol
+        return await endings.connect(self.net, protocol, host, port, tls), protocol
 
     def connector(self, connections: int, idle_s: float) -> aiohttp.BaseConnector:
         """The proxy's connector. As upstream, it does not verify a workload's certificate."""
-        return NetworkConnector(self, partial(foreign_client, insecure=True), force_close=True)
+        return NetworkConnector(self, partial(foreign_client, insecure=True), keepalive_timeout=idle_s)
 
 
+@dataclass(frozen=True)
 class DirectNetwork(MachineNetwork):
     """Connections from this machine to one pod of upstream's kubelet."""
 
-    def __init__(self, net: Network, address: str) -> None:
-        super().__init__(net)
-        self._address = address
+    address: str
 
     @classmethod
     def to_pod(cls, net: Network, pod: Obj) -> DirectNetwork:
@@ -133,15 +135,15 @@ class DirectNetwork(MachineNetwork):
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
     ) -> tuple[asyncio.Transport, asyncio.Protocol]:
         """Connect a protocol to a port of the pod; `host` is ignored. Raises OSError."""
-        if not is_dialable(self._address):
-            raise OSError(f'address not allowed: "{self._address}"')
-        return await super().connect(factory, self._address, port, tls=tls)
+        if not is_dialable(self.address):
+            raise OSError(f'address not allowed: "{self.address}"')
+        return await super().connect(factory, self.address, port, tls=tls)
 
     async def dial(self, port: int) -> switching.DuplexStream:
         """Open a connection to a port of the pod. Raises OSError."""
         connection = switching.DuplexStream()
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
-            await self.connect(lambda: connection, self._address, port)
+            await self.connect(lambda: connection, self.address, port)
         return connection
 
 

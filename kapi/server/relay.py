@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import AsyncIterator
+from functools import partial
 
 import aiohttp
 from aiohttp import web
@@ -11,13 +13,12 @@ from multidict import CIMultiDict, MultiMapping
 
 from kapi.server import audit, browsers, sniffing
 from kapi.server.context import Context
+from kapi.server.http2 import when_abandoned
 from kapi.server.websockets import Sink
 from kcore.network.http import read_after_break
 from kcore.network.served_request import HttpRequest
 from kcore.network.streamed import Relayed
 
-CLIENT_CHECK_S = 1.0
-"""How often a silent stream checks that its client is still connected."""
 SNIFF_WAIT_S = 0.2
 """How long the headers of a response without a media type wait for its first bytes; upstream's flush interval."""
 HOP_BY_HOP = frozenset(
@@ -71,8 +72,9 @@ async def pour(ctx: Context, answer: aiohttp.ClientResponse, sink: Sink, *, begu
     try:
         if begun:
             await sink.write(begun)
-        while chunk := await _next_chunk(ctx.raw, answer):
-            await sink.write(chunk)
+        async with while_connected(ctx.raw):
+            while chunk := await answer.content.readany():
+                await sink.write(chunk)
         await sink.write_eof()
     except ConnectionResetError:
         pass  # the client left
@@ -84,16 +86,19 @@ async def pour(ctx: Context, answer: aiohttp.ClientResponse, sink: Sink, *, begu
             ctx.raw.transport.close()
 
 
-async def _next_chunk(request: HttpRequest, answer: aiohttp.ClientResponse) -> bytes:
-    """The next chunk of the other server's answer; empty at its end.
+@contextlib.asynccontextmanager
+async def while_connected(request: HttpRequest) -> AsyncIterator[None]:
+    """End the block with ConnectionResetError when the client leaves, however silent the other server is.
 
-    Raises ConnectionResetError when our client has left.
+    After an inner block of this kind, an outer one has no effect.
     """
-    while request.transport is not None:
-        try:
-            async with asyncio.timeout(CLIENT_CHECK_S) as check:
-                return await answer.content.readany()
-        except TimeoutError:
-            if not check.expired():
-                raise
-    raise ConnectionResetError
+    try:
+        async with asyncio.timeout(None) as left:
+            when_abandoned(request, partial(left.reschedule, 0))
+            yield
+    except TimeoutError:
+        if left.expired():
+            raise ConnectionResetError from None
+        raise
+    finally:
+        when_abandoned(request, lambda: None)

@@ -60,12 +60,14 @@ from kapi.server.respond import error_reply, write_response
 from kapi.server.routes import subresources_of
 from kapi.server.schemas import Schemas
 from kapi.server.services import Services
+from kapi.server.workloads import WorkloadConnections
 from kapi.storage.base import Storage, StorageError
 from kapi.storage.cache import Cache
 from kapi.storage.delayed import DelayedCopy
 from kapi.ui import files as ui
 from kapi.usage.figures import NodeUsageCache
 from kapi.usage.trends import UsageTrends
+from kapi.waits import Places
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import outer_collection
 from kcore.contracts.pace import KUBERNETES_PACE, MUTATED_KIND, PARAM_KIND, POLICY, WEBHOOK, Delay
@@ -79,6 +81,8 @@ from kcore.network.served_request import HttpRequest
 
 class ApiServer(Services):
     """Builds the services and owns their lifetime. `cache.start` and `bootstrap` make it ready."""
+
+    _bootstrapped = False
 
     def __init__(self, config: ApiConfig, env: Env, storage: Storage, choice: ReleaseChoice | None = None) -> None:
         """Build the server's parts.
@@ -117,6 +121,7 @@ class ApiServer(Services):
         self.tokens = self.authentication.tokens
         self.kubelets = KubeletClient(config, env)
         self.pods = pods = NamedPods(env.net, self.cache, self.kubelets, PrivateRanges(config.private_ranges))
+        self.workloads = WorkloadConnections(env)
         self._copies: list[DelayedCopy] = []
         routes = self._paced(SERVICE_LOOKUP_PREFIXES, WEBHOOK, ticks=False)
         transport = partial(BackendTransport, routes, env, pods, pods.private, proxies=proxies)
@@ -136,6 +141,7 @@ class ApiServer(Services):
         reads_max = config.max_requests_inflight
         writes_max = config.max_mutating_requests_inflight
         self.in_flight = inflight.InFlight(reads_max, writes_max)
+        self.places = Places()
         self.fairness = PriorityAndFairness(
             self.cache, reads_max + writes_max or inflight.UNLIMITED_SEATS, env.clock.monotonic
         )
@@ -155,7 +161,6 @@ class ApiServer(Services):
         self.metrics.registry.register(StateCollector(self.cache, self.catalog, self.in_flight, self.aggregator))
         self.live_checks = {'ping': _ping}
         self.ready_checks = {'ping': _ping, 'storage': self._storage_check, 'watch-cache': self._cache_check}
-        self._bootstrapped = False
 
     def _paced(self, prefixes: tuple[str, ...], delay: Delay, *, ticks: bool) -> Cache | DelayedCopy:
         """The cache, or at Kubernetes' pace a delayed copy of these resources."""
@@ -238,6 +243,7 @@ class ApiServer(Services):
         self.deadlines.close()
         self.fairness.loop_budget.deadlines.close()
         await self.kubelets.close()
+        await self.workloads.close()
         await self.transport.close()
         await self.authentication.close()
         await self.webhooks.close()

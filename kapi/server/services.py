@@ -33,10 +33,12 @@ from kapi.server.metrics import Metrics
 from kapi.server.openapi import OpenApi
 from kapi.server.podnetwork import NamedPods
 from kapi.server.schemas import Schemas
+from kapi.server.workloads import WorkloadConnections
 from kapi.storage.base import Storage
 from kapi.storage.cache import Cache
 from kapi.usage.figures import NodeUsageCache
 from kapi.usage.trends import UsageTrends
+from kapi.waits import Places
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.env import Env
 from kcore.features.choice import ReleaseChoice
@@ -90,8 +92,7 @@ class Services:
     deadlines: Deadlines
     fairness: PriorityAndFairness
     in_flight: InFlight
-    streams: int = 0
-    """The number of upgraded connections that are being relayed."""
+    places: Places
 
     # tests of clients
     faults: FaultInjector
@@ -104,6 +105,7 @@ class Services:
     # other servers
     kubelets: KubeletClient
     pods: NamedPods
+    workloads: WorkloadConnections
     figures: NodeUsageCache
     trends: UsageTrends
     aggregator: Aggregator

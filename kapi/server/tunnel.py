@@ -10,7 +10,6 @@ from collections.abc import Iterable, Iterator
 from aiohttp import web
 from yarl import URL
 
-from kapi.errors import TooManyRequests
 from kapi.server import audit
 from kapi.server.context import Context
 from kapi.server.relay import HOP_BY_HOP
@@ -23,8 +22,6 @@ ANSWER_TIMEOUT_S = 30.0
 """How long the other server may take to accept the upgrade, and again to send the text of a refusal."""
 REFUSAL_BYTES_MAX = 64 * 1024
 """The longest refusal that is passed on; the rest is cut."""
-STREAMS_MAX = 2_000
-"""The most upgraded connections at once. Each holds two sockets and two bounded buffers."""
 UPGRADES = frozenset({'websocket', 'spdy/3.1'})
 """The only protocols for which an upgrade is requested on a client's behalf. `h2c` is hop-by-hop."""
 
@@ -50,22 +47,7 @@ async def through(
     headers: Iterable[tuple[str, str]],
     net: Network | None = None,
 ) -> web.StreamResponse:
-    """Relay an upgrade until either side closes.
-
-    A refusal is passed back as it is. Raises Unreached, TooManyRequests.
-    """
-    if ctx.server.streams >= STREAMS_MAX:
-        raise TooManyRequests(f'this server passes {STREAMS_MAX} streams on already, please try again later')
-    ctx.server.streams += 1
-    try:
-        return await _pass_on(ctx, address, target, headers, net or ctx.server.env.net)
-    finally:
-        ctx.server.streams -= 1
-
-
-async def _pass_on(
-    ctx: Context, address: switching.Address, target: str, headers: Iterable[tuple[str, str]], net: Network
-) -> web.StreamResponse:
+    """Relay an upgrade until either side closes. A refusal is passed back as it is. Raises Unreached."""
     assert isinstance(ctx.raw, web.BaseRequest), 'HTTP/2 refuses the header Upgrade'
     host = join_address(address.host, address.port)
     sent = list(headers)
@@ -75,7 +57,7 @@ async def _pass_on(
         sent.append(('Content-Length', '0'))
     try:
         async with asyncio.timeout(ANSWER_TIMEOUT_S):
-            answer = await switching.dial_upgrade(net, address, (ctx.raw.method, target), sent)
+            answer = await switching.dial_upgrade(net or ctx.server.env.net, address, (ctx.raw.method, target), sent)
     except (OSError, TimeoutError, switching.UpgradeError) as e:
         why = str(e) or 'no answer in time'
         raise Unreached(f'dial tcp {host}: {why}') from e

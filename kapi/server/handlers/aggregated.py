@@ -19,7 +19,8 @@ from kapi.aggregation.aggregator import AggregatedApi
 from kapi.authn.user import User
 from kapi.backends import EndpointUnknown
 from kapi.server.context import Context
-from kapi.server.relay import end_to_end, forwarded, pass_back
+from kapi.server.relay import end_to_end, forwarded, pass_back, while_connected
+from kapi.waits import waiting_for
 from kcore.network.http import VERBATIM_OPTIONS
 from kcore.network.served_request import send_continue
 
@@ -46,9 +47,18 @@ def forwarded_headers(given: CIMultiDict[str], user: User) -> CIMultiDict[str]:
 
 
 async def proxy(ctx: Context, remote: AggregatedApi) -> web.StreamResponse:
-    """Forward the request to the server behind an APIService. The response is 503 if that cannot be reached."""
+    """Forward the request to the server behind an APIService. The response is 503 if that cannot be reached.
+
+    Raises TooManyRequests.
+    """
     if not remote.available:
         return _unavailable(ctx, 'service unavailable')
+    with waiting_for(f'the API {remote.name}'):
+        async with while_connected(ctx.raw):
+            return await _forward(ctx, remote)
+
+
+async def _forward(ctx: Context, remote: AggregatedApi) -> web.StreamResponse:
     raw = ctx.raw
     transport = ctx.server.transport
     target = _as_authorized(raw.rel_url.raw_path_qs)

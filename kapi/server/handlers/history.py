@@ -26,6 +26,7 @@ from kapi.server.lists import in_chunks, list_reply
 from kapi.server.respond import entry_reply
 from kapi.storage.entries import CacheEntry
 from kapi.storage.scans import map_entries
+from kapi.waits import waiting_for
 from kcore.meta.gvk import NODES, Resource
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_duration, parse_time
@@ -78,7 +79,8 @@ async def _why(ctx: Context, path: str) -> Obj:
 
     async def agents(name: str, route: str, params: Mapping[str, str]) -> bytes | None:
         node = server.cache.peek(Ref(NODES, '', name).key)
-        return await server.kubelets.read(node.obj, route, params) if node else None
+        with waiting_for('node agents'):
+            return await server.kubelets.read(node.obj, route, params) if node else None
 
     sources = (ctx.user, server.authz, server.cache, server.catalog, server.history)
     private = bool(server.config.private_ranges)
@@ -203,8 +205,7 @@ async def _timeline(ctx: Context) -> Obj:
         if answer['items'] or loop.time() >= deadline:
             return answer
         ctx.is_long_poll = True
-        while ctx.on_exit:  # a waiting request holds no seat, like a watch
-            ctx.on_exit.pop()()
+        ctx.caller.stand_up()  # a waiting request holds no seat, like a watch
         with suppress(TimeoutError):
             async with asyncio.timeout_at(deadline):
                 await asyncio.sleep(POLL_PAUSE_S)

@@ -12,7 +12,7 @@ from kapi.registry.options import Query, query_flag, query_number, text
 from kapi.server import websockets
 from kapi.server.context import Context, Reply
 from kapi.server.kubelet import url_of
-from kapi.server.relay import pour
+from kapi.server.relay import pour, while_connected
 from kapi.server.respond import choose_form
 from kapi.server.websockets import Chunks, Messages, Sink
 from kcore.meta.objects import Obj, spec_of, status_of
@@ -101,7 +101,7 @@ async def log(ctx: Context, kind: Kind) -> Reply | web.StreamResponse:
     url = f'{base}/containerLogs/{ctx.info.namespace}/{ctx.info.name}/{container}'
     params = {k: text(query, k) for k in PASSED if k in query}
     try:
-        async with ctx.server.kubelets.request('GET', url, params=params) as upstream:
+        async with while_connected(ctx.raw), ctx.server.kubelets.request('GET', url, params=params) as upstream:
             if upstream.status >= 400:
                 await _refuse(upstream)
             response = _opened(ctx)

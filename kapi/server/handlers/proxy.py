@@ -16,7 +16,7 @@ import contextlib
 import posixpath
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, Literal
 from urllib.parse import quote, unquote, unquote_to_bytes
 
@@ -33,14 +33,14 @@ from kapi.server.context import Context
 from kapi.server.kubelet import checked_host, has_real_kubelet, url_of
 from kapi.server.links import PAGE_BYTES_MAX, Links
 from kapi.server.podnetwork import DirectNetwork, MachineNetwork, PodNetwork
-from kapi.server.relay import end_to_end, forwarded, pass_back
+from kapi.server.relay import end_to_end, forwarded, pass_back, while_connected
 from kapi.server.websockets import offered
 from kcore.contracts.simulation import is_simulated_address
 from kcore.env.net import Network
 from kcore.features import ungated
 from kcore.ip import join_address
 from kcore.meta.objects import Obj, spec_of, status_of
-from kcore.network.http import VERBATIM_OPTIONS, failure_text, session
+from kcore.network.http import VERBATIM_OPTIONS, failure_text
 from kcore.network.served_request import send_continue
 from kcore.network.trust import foreign_client
 
@@ -63,6 +63,7 @@ class Target:
     net: Network | None = None
     """The network through which the target is reached; None if this server dials the URL itself."""
     is_kubelet: bool = False
+    pod_uid: str = ''
 
 
 def split(text: str) -> Named:
@@ -138,8 +139,8 @@ async def _pod(ctx: Context, kind: Kind, named: Named) -> Target:
     port = _port_number(ctx, named.port) if named.port else next((p['containerPort'] for p in ports), usual)
     url = f'{named.scheme}://{join_address(_reachable(address), port)}'
     if _is_direct(ctx, address, port) and not await _is_confined(ctx):
-        return Target(url)
-    return Target(url, await _network_of(ctx, pod, named.scheme))
+        return Target(url, pod_uid=pod['metadata']['uid'])
+    return Target(url, await _network_of(ctx, pod, named.scheme), pod_uid=pod['metadata']['uid'])
 
 
 async def _service(ctx: Context, kind: Kind, named: Named) -> Target:
@@ -161,7 +162,7 @@ async def _service(ctx: Context, kind: Kind, named: Named) -> Target:
         return _at(ctx, named.scheme, chosen.host, chosen.port)
     url = f'{named.scheme}://{join_address(_reachable(chosen.host), chosen.port)}'
     pod = await _get(ctx, 'pods', ctx.info.namespace, chosen.pod)
-    return Target(url, await _network_of(ctx, pod, named.scheme))
+    return Target(url, await _network_of(ctx, pod, named.scheme), pod_uid=pod['metadata']['uid'])
 
 
 async def _ready_endpoints(ctx: Context, service: Obj, port: Obj) -> list[Endpoint]:
@@ -213,14 +214,16 @@ async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
         headers['Content-Length'] = str(raw.content_length)
     send_continue(raw)
     body = raw.content if raw.can_read_body else None
-    net = target.net
-    if net is None and url.scheme == 'https' and not target.is_kubelet:
-        net = MachineNetwork(ctx.server.env.net)
+    server = ctx.server
     try:
         async with contextlib.AsyncExitStack() as stack:
-            request: Callable[..., Any] = ctx.server.kubelets.request
-            if net is not None:
-                request = (await stack.enter_async_context(session(replace(ctx.server.env, net=net)))).request
+            request: Callable[..., Any] = server.kubelets.request
+            if not target.is_kubelet:
+                net = target.net or (MachineNetwork(server.env.net) if url.scheme == 'https' else server.env.net)
+                request = (
+                    await stack.enter_async_context(server.workloads.session(net, target.url, target.pod_uid))
+                ).request
+            await stack.enter_async_context(while_connected(raw))
             answer = await stack.enter_async_context(
                 request(raw.method, url, headers=headers, data=body, allow_redirects=False, **VERBATIM_OPTIONS, **check)
             )

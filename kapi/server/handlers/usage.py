@@ -20,6 +20,7 @@ from kapi.storage.scans import map_entries
 from kapi.usage import simulated
 from kapi.usage.objects import node_metrics, pod_metrics
 from kapi.usage.trends import UsageSubject
+from kapi.waits import waiting_for
 from kcore.contracts.simulation import SCRIPT_PREFIX, is_simulated
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, name_of, spec_of
@@ -99,7 +100,8 @@ async def _pod_metrics(ctx: Context, pods: list[Obj]) -> list[Obj]:
 
 async def _summaries(ctx: Context, nodes: list[Obj], pods: Iterable[Obj]) -> Mapping[str, Obj]:
     """The usage summary of each node. On simulated nodes it is computed from the scripts of `pods`."""
-    real = await ctx.server.figures.of([n for n in nodes if not is_simulated(n)])
+    with waiting_for('node agents'):
+        real = await ctx.server.figures.of([n for n in nodes if not is_simulated(n)])
     names = [name_of(n) for n in nodes if is_simulated(n) and not condition_is(n, 'Ready', 'Unknown')]
     return {**real, **simulated.summaries(names, pods, ctx.server.env.clock.wall())} if names else real
 

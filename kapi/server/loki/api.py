@@ -22,6 +22,7 @@ from kapi.server.loki import access, params
 from kapi.server.loki.nodes import Nodes, as_streams, with_warnings
 from kapi.server.loki.samples import samples
 from kapi.server.loki.tail import Tail
+from kapi.waits import waiting_for
 from kcore.logql import fields
 from kcore.logql.metrics import ranges
 from kcore.logql.model import API, LEVEL, Labels, QueryError, Search, nanoseconds
@@ -46,7 +47,9 @@ async def loki(ctx: Context) -> Reply | web.StreamResponse:
         if ctx.info.path == LOG_TAIL:
             return await Tail(ctx, search).serve()
         request = _Request(ctx, search)
-        return Reply(orjson.dumps(with_warnings(await request.answer(), request.warnings)))
+        with waiting_for('node agents'):
+            answer = await request.answer()
+        return Reply(orjson.dumps(with_warnings(answer, request.warnings)))
     except QueryError as e:
         raise BadRequest(str(e)) from None
 

@@ -18,6 +18,7 @@ import orjson
 import pytest
 from aiohttp import web
 
+from kapi import requestinfo
 from kapi.app import tls_context
 from kapi.config import ApiConfig
 from kapi.server.listener import Listener, ListeningSockets
@@ -205,3 +206,10 @@ def kubeconfig(authority: Any, tmp_path_factory: pytest.TempPathFactory) -> Iter
 @pytest.fixture
 def env() -> Env:
     return Env.real(seed=1)
+
+
+def fill_in_flight(server: ApiServer, method: str, user: str = 'admin') -> None:
+    """Count as many requests of this user as the server lets be in flight, or 1,000 if it has no limit."""
+    info = requestinfo.of(method, '/api/v1/namespaces')
+    for _ in range(server.in_flight.limits['readOnly' if method == 'GET' else 'mutating'] or 1_000):
+        server.in_flight.enter(info, user, is_limited=True)

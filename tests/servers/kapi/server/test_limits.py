@@ -17,6 +17,7 @@ from kapi.registry import table
 from kapi.server import pipeline
 from kapi.storage.base import VALUE_BYTES_MAX
 from kstore.mvcc import operations
+from tests.support.kapi.fixtures import fill_in_flight
 
 MAPS = '/api/v1/namespaces/default/configmaps'
 TABLE = 'application/json;as=Table;g=meta.k8s.io;v=v1'
@@ -40,9 +41,10 @@ async def test_a_refused_query_names_the_limit_and_its_own_size(
 
 
 async def test_a_429_names_the_limit(world: Any, api: Any) -> None:
-    world.server.in_flight.counts['readOnly'] = 400
+    fill_in_flight(world.server, 'GET')
     [cause] = (await api.get(MAPS)).json['details']['causes']
-    assert cause['message'] == 'the limit is 400 readOnly requests at once'
+    assert cause['message'] == 'the limit is 400 readOnly requests of one user at once'
+    assert (await (await world.user('ada', 'system:masters')).get(MAPS)).status == 200
 
 
 async def test_a_huge_name_is_not_sent_back_whole(api: Any) -> None:

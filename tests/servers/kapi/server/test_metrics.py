@@ -9,6 +9,7 @@ from typing import Any
 from prometheus_client.parser import text_string_to_metric_families
 
 from kcore.buckets import Buckets
+from tests.support.kapi.fixtures import fill_in_flight
 
 MAPS = '/api/v1/namespaces/default/configmaps'
 
@@ -46,8 +47,7 @@ async def test_requests_have_upstreams_verbs_and_scopes(api: Any) -> None:
 
 
 async def test_rejections_open_watches_objects_and_certificates_are_counted(world: Any, api: Any) -> None:
-    in_flight = world.server.in_flight
-    in_flight.counts['mutating'] = in_flight.limits['mutating']
+    fill_in_flight(world.server, 'POST')
     await api.post(MAPS, {})
     assert await series(api, 'apiserver_request_terminations_total', 'resource', 'code') == {('configmaps', '429'): 1}
     async with api.watch(f'{MAPS}?watch=1'):

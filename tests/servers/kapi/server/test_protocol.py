@@ -8,6 +8,7 @@ import orjson
 import pytest
 
 from kcore.features.gates import DEFAULT
+from tests.support.kapi.fixtures import fill_in_flight
 
 CM = '/api/v1/namespaces/default/configmaps'
 AGGREGATED = 'application/json;g=apidiscovery.k8s.io;v={};as=APIGroupDiscoveryList,application/json'
@@ -294,7 +295,7 @@ async def test_each_component_has_the_rights_that_it_needs_and_no_more(world: An
 async def test_too_many_requests_get_429_with_retry_after(serve: Any) -> None:
     async with serve(max_requests_inflight=1) as world:
         api = await world.user('admin', 'system:masters')
-        world.server.in_flight.counts['readOnly'] = 1
+        fill_in_flight(world.server, 'GET')
         refused = await api.get(CM)
         assert (refused.status, refused.headers['Retry-After']) == (429, '1')
         assert (await api.get('/readyz')).status == 200
@@ -303,7 +304,7 @@ async def test_too_many_requests_get_429_with_retry_after(serve: Any) -> None:
 async def test_zero_requests_in_flight_means_no_limit(serve: Any) -> None:
     async with serve(max_requests_inflight=0, max_mutating_requests_inflight=0) as world:
         api = await world.user('admin', 'system:masters')
-        world.server.in_flight.counts['readOnly'] = 10_000
+        fill_in_flight(world.server, 'GET')
         assert (await api.get(CM)).status == 200
         assert (await (await world.user('ada')).get('/version')).status == 200
 

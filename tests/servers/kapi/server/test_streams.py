@@ -161,7 +161,7 @@ async def test_exec_relays_between_the_clients_and_the_agents_web_socket(api: An
 async def test_streams_beyond_the_limit_get_429_and_ended_ones_do_not_count(
     api: Any, agent: Any, monkeypatch: Any
 ) -> None:
-    monkeypatch.setattr('kapi.server.tunnel.STREAMS_MAX', 1)
+    monkeypatch.setattr('kapi.waits.PLACES_MAX', 2)
     await run_pod(api)
     url = f'{api.base}{PODS}/p/exec?command=cat&container=a&stdin=true'
     for _ in range(2):
@@ -172,7 +172,7 @@ async def test_streams_beyond_the_limit_get_429_and_ended_ones_do_not_count(
             await first.receive()
             assert (await first.receive()).type == aiohttp.WSMsgType.CLOSE
         async with asyncio.timeout(WITHIN_S):
-            while api.server.streams:
+            while api.server.places.taken:
                 await asyncio.sleep(0)  # the connection's end is on its way
 
 

@@ -1,0 +1,48 @@
+"""The proxy's idle connections to pods, Services and ports of nodes."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+
+import aiohttp
+
+from kcore.env import Env
+from kcore.env.net import Network
+from kcore.network import http
+
+KEPT_MAX = 64
+"""The most idle connections. The one that was unused for the longest time is closed first."""
+IDLE_S = 30.0
+
+
+class WorkloadConnections:
+    """Lends sessions of one connection each, so no request waits for another, and the idle ones can be counted."""
+
+    def __init__(self, env: Env) -> None:
+        self._env = env
+        self._idle: list[tuple[tuple[str, str, Network], aiohttp.ClientSession]] = []
+        """The sessions with their keys, oldest first."""
+        self._is_closed = False
+
+    @asynccontextmanager
+    async def session(self, net: Network, origin: str, pod_uid: str) -> AsyncIterator[aiohttp.ClientSession]:
+        """A session for one request. Only a request with equal arguments gets its connection again.
+
+        A new pod may have the name and the address of an old one, but never its uid.
+        """
+        key = origin, pod_uid, net
+        at = next((at for at in reversed(range(len(self._idle))) if self._idle[at][0] == key), None)
+        session = http.session(replace(self._env, net=net), idle_s=IDLE_S) if at is None else self._idle.pop(at)[1]
+        try:
+            yield session
+        finally:
+            self._idle.append((key, session))
+            if len(self._idle) > KEPT_MAX or self._is_closed:
+                await self._idle.pop(0)[1].close()
+
+    async def close(self) -> None:
+        self._is_closed = True
+        while self._idle:
+            await self._idle.pop()[1].close()
