@@ -18,6 +18,7 @@ from kcontrol.federation.member import Member
 from kcontrol.federation.model import Ref, Verdict, conditions, digest
 from kcontrol.federation.routes import Source
 from kcontrol.federation.workers import RETRY_CAP_S, Pending, filled
+from kcore.contracts import revocation
 from kcore.contracts.clusterset import (
     EXPORTED_ANNOTATION,
     ROSTER_ANNOTATION,
@@ -47,7 +48,6 @@ ROSTERS = 'rosters'
 """The queue's key for updating the lists of node agents in all members. The other keys are those of Services."""
 OWNER_LABEL = 'kubernetes.io/service-name'
 MANAGED = {'endpointslice.kubernetes.io/managed-by': GROUP}
-AUTHORITY = 'metadata.namespace=kube-system,metadata.name=kube-root-ca.crt'
 STATUS_S = 5.0
 
 Wanted = dict[Ref, Obj]
@@ -181,8 +181,15 @@ def _roster(member: Member, record: Obj) -> AgentRoster | None:
     agents = routes.agents_of(filled(member.watch(NODES)).list())
     if not agents:
         return None
-    authority = ''.join(c.get('data', {}).get('ca.crt', '') for c in filled(member.watch(CONFIGMAPS, AUTHORITY)).list())
-    return AgentRoster(member.name, prefix_of(mapped), authority, agents) if authority else None
+    authority = _system_data(member, 'kube-root-ca.crt').get('ca.crt')
+    revoked = _system_data(member, revocation.CONFIGMAP)
+    return AgentRoster(member.name, prefix_of(mapped), authority, agents, revoked=revoked) if authority else None
+
+
+def _system_data(member: Member, name: str) -> dict[str, str]:
+    """The data of a member's ConfigMap in kube-system; empty if it has none."""
+    store = filled(member.watch(CONFIGMAPS, f'metadata.namespace=kube-system,metadata.name={name}'))
+    return (store.get(f'kube-system/{name}') or {}).get('data') or {}
 
 
 def _roster_slice(roster: AgentRoster, reader: str) -> tuple[Ref, Obj]:

@@ -6,7 +6,7 @@ addresses. Source of the labels and the domain: KEP-1645, the Multi-Cluster Serv
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import orjson
 
@@ -62,6 +62,8 @@ class AgentRoster:
     agents: tuple[Agent, ...]
     own: bool = False
     """Whether the roster describes the cluster that stores it."""
+    revoked: dict[str, str] = field(default_factory=dict)
+    """The member's list of removed machines: see `kcore.contracts.revocation`. A new machine may have such a name."""
 
     @property
     def pods(self) -> str:
@@ -77,7 +79,9 @@ class AgentRoster:
         try:
             given = orjson.loads(text)
             agents = tuple(Agent(a['node'], a['pods'], a['address'], a['port']) for a in given['agents'])
-            roster = AgentRoster(str(given['member']), given['mapped'], str(given['authority']), agents, given['own'])
+            revoked = {key: str(time) for key, time in dict(given.get('revoked', ())).items()}
+            member, authority = str(given['member']), str(given['authority'])
+            roster = AgentRoster(member, given['mapped'], authority, agents, given['own'], revoked)
         except (KeyError, TypeError) as e:
             raise ValueError(f'the roster is malformed: {e}') from e
         if roster.mapped not in MAPPED_PREFIXES or not agents:

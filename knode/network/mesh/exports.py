@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from kclient.informer import Informer
+from kcore.contracts import revocation
 from kcore.contracts.clusterset import AgentRoster, prefix_of, with_prefix
 from kcore.meta.objects import Obj
 from knode.network.mesh import offers
@@ -81,7 +82,7 @@ class Exports:
         leaf = x509.load_der_x509_certificate(transport.get_extra_info('ssl_object').getpeercert(binary_form=True))
         for member, roster in self.others.items():
             name = f'{member}/{node_of(transport)}'
-            if self.is_node(name):
+            if self.is_node(name) and not revocation.revokes(roster.revoked, transport.get_extra_info('peercert')):
                 for authority in authorities(roster):
                     with contextlib.suppress(ValueError, TypeError, exceptions.InvalidSignature):
                         leaf.verify_directly_issued_by(authority)

@@ -80,10 +80,9 @@ class Listener:
         return self._is_pod(request.server[0]) or self._is_ingress(Frontend(protocol, *request.server))
 
     def review(self) -> None:
-        """End the links of deleted nodes."""
+        """End the links of deleted nodes, also if a new machine has taken the name."""
         for link in self.links:
-            if not self.is_node(link.node):
-                link.abort()
+            link.review()
 
     async def leave(self) -> None:
         """Accept no more links, and return when the other agents have dialled the successor."""
@@ -131,6 +130,11 @@ class Inbound(Link):
         for offer in listener.offers:
             self.send(Kind.OFFER, 0, offer)
         self.send(Kind.READY)
+
+    def review(self) -> None:
+        listener = self._listener
+        if self._transport and self.connected and not listener.is_node(listener.identify(self._transport)):
+            self.abort()
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._listener.links.discard(self)

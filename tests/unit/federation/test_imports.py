@@ -74,7 +74,9 @@ class Member:
     def run_agent(self, mapped):
         metadata = {'name': 'n1', 'annotations': {CARRIER_ANNOTATION: '127.0.0.1:7000'}}
         self.own[NODES] = [{'metadata': metadata, 'spec': {'podCIDR': '127.64.0.0/24'}}]
-        self.own[CONFIGMAPS] = [{'metadata': {'name': 'kube-root-ca.crt'}, 'data': {'ca.crt': 'PEM'}}]
+        self.own[CONFIGMAPS] = [
+            {'metadata': {'name': 'kube-root-ca.crt', 'namespace': 'kube-system'}, 'data': {'ca.crt': 'PEM'}}
+        ]
         self.record['status']['mappedCIDR'] = mapped
 
     def reaches(self, source):
@@ -123,6 +125,18 @@ async def test_members_with_agents_reach_pods_by_mapped_addresses_and_only_they_
     assert [m.reaches('a') for m in (hub.a, hub.b, hub.c)] == [['127.64.0.2:8080'], ['127.224.0.2:8080'], []]
     assert [m.rosters() for m in (hub.a, hub.b, hub.c)] == [{'a': True, 'b': False}, {'a': False, 'b': True}, {}]
     assert hub.a.conditions == {'Valid': 'Valid', 'Ready': 'Failed', 'Conflict': 'NoConflicts'}  # c has no route
+
+
+async def test_a_roster_has_its_members_list_of_removed_machines(hub):
+    hub.a.run_agent('127.224.0.0/16')
+    hub.a.export()
+    removed = {'node.n1': '2026-01-01T00:00:00Z'}
+    hub.a.own[CONFIGMAPS].append(
+        {'metadata': {'name': 'kubeling-revoked', 'namespace': 'kube-system'}, 'data': removed}
+    )
+    await hub.settle()
+    piece = hub.a.copies[Ref(ENDPOINTSLICES, 'kube-system', 'clusterset-a')]
+    assert AgentRoster.decode(piece['metadata']['annotations'][ROSTER_ANNOTATION]).revoked == removed
 
 
 async def test_imports_outlast_an_exporter_that_is_not_ready_but_not_the_export(hub):

@@ -62,13 +62,13 @@ class Exporter:
         (self.folder / member).mkdir(exist_ok=True)
         return Authority(self.folder / member, ENV).ensure(Leaf(user, user, ('system:nodes',), serves))
 
-    def roster(self, member, namespace='kube-system'):
+    def roster(self, member, namespace='kube-system', **revoked):
         self.pair(member)
         address = self.address if member == 'own' else self.absent.getsockname()
         authority = (self.folder / member / 'ca.crt').read_text()
         agents = (Agent('n', str(FAR), *address),)
         roster = AgentRoster(
-            member, RANGES.get(member, clusterset.MAPPED_PREFIXES[9]), authority, agents, member == 'own'
+            member, RANGES.get(member, clusterset.MAPPED_PREFIXES[9]), authority, agents, member == 'own', revoked
         )
         return piece(member, namespace, annotations={clusterset.ROSTER_ANNOTATION: roster.encode()})
 
@@ -134,6 +134,17 @@ async def test_access_ends_with_the_endpoint_the_export_or_the_membership(export
         with contextlib.suppress(ConnectionResetError):
             assert await exporter.reader.read() == b''
     assert not await exporter.opens('b')
+
+
+async def test_a_removed_machine_is_cut_off_although_another_has_its_name(exporter):
+    assert await exporter.opens('b')
+    exporter.slices.apply([Put(exporter.roster('b', **{'node.n': '2999-01-01T00:00:00Z'}))])
+    with contextlib.suppress(ConnectionResetError):
+        assert await exporter.reader.read() == b''
+    assert not await exporter.opens('b')
+    assert await exporter.opens('c')
+    exporter.slices.apply([Put(exporter.roster('b', **{'node.n': '2001-01-01T00:00:00Z'}))])
+    assert await exporter.opens('b')
 
 
 async def test_a_mapped_address_is_never_dialled_on_this_machine():
