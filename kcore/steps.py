@@ -25,6 +25,8 @@ class SteppedJob(Generic[T]):
 
     result: T
     """The job's result, available once `advance` has returned True."""
+    cost: int
+    """The work of the last `advance`."""
 
     def __init__(self, steps: Steps[T]) -> None:
         self._steps = steps
@@ -38,7 +40,9 @@ class SteppedJob(Generic[T]):
                 cost += next(self._steps)
         except StopIteration as done:
             self.result = done.value
+            self.cost = cost
             return True
+        self.cost = cost
         return False
 
     def close(self) -> None:

@@ -149,6 +149,8 @@ class Hello:
     def decode(payload: bytes) -> Hello:
         """Parse a hello. Raises ProtocolError for anything but a hello of this version."""
         value = unpack(payload)
+        if isinstance(value, list) and len(value) == 2 and value[0] == MAGIC:
+            raise TurnedAway(str(value[1]))
         if not isinstance(value, list) or len(value) < 5 or value[0] != MAGIC:
             raise ProtocolError('not a kstore connection')
         _, version, role, cluster, member, address, level, proof = [*value, *('', 1, b'')[len(value) - 5 :]][:8]
@@ -159,6 +161,15 @@ class Hello:
         address = address if isinstance(address, str) else ''
         proof = proof if isinstance(proof, bytes) else b''
         return Hello(Role(role), cluster, member, address, level, proof, *value[8:13])
+
+
+class TurnedAway(ProtocolError):
+    """A member has answered a client's hello with the reason why it has no room for it."""
+
+
+def refusal(why: str) -> bytes:
+    """What a member sends in place of its hello, before it closes the connection."""
+    return frame(pack([MAGIC, why]))
 
 
 def frame(payload: bytes) -> bytes:

@@ -153,6 +153,11 @@ def is_full(error: OSError) -> bool:
     return error.errno in DISK_FULL
 
 
+def is_out_of_files(error: OSError) -> bool:
+    """Whether the error means that no descriptor was free. Nothing is lost then, and the call can be repeated."""
+    return error.errno in (errno.EMFILE, errno.ENFILE)
+
+
 class RealAppendFile:
     def __init__(self, path: Path, preallocate: int, mode: int) -> None:
         at_end = 0 if preallocate else os.O_APPEND  # which would send the zeros written ahead behind each other
@@ -339,7 +344,11 @@ class RealDisk:
         fresh = not path.exists()
         file = self._open(path, preallocate, mode)
         if fresh:
-            _sync_directory(path.parent)
+            try:
+                _sync_directory(path.parent)
+            except OSError:
+                file.close()
+                raise
         return file
 
     def _open(self, path: Path, preallocate: int, mode: int) -> RealAppendFile:

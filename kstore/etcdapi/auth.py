@@ -65,7 +65,7 @@ class AuthService:
             user = self._auth.accounts.users.get(request.name)
             if user is not None and user.password is None:
                 raise GrpcError(Code.UNKNOWN, _NO_PASSWORD)
-            if user is None or not await self._passwords.matches(request.password, user.password or b''):
+            if user is None or not await self._passwords.matches(call.client, request.password, user.password or b''):
                 log.warning('login refused', user=request.name[:100])
                 raise errors.AUTH_FAILED()
             if not self._auth.accounts.secret:
@@ -90,13 +90,15 @@ class AuthService:
 
     async def _add_user(self, call: Call, request: pb.AuthUserAddRequest) -> bytes:
         await self._require_root(call)  # before the hash, which a stranger must not make us compute
-        password = None if request.options.no_password else await self._passwords.hash(request.password)
+        password = None if request.options.no_password else await self._passwords.hash(call.client, request.password)
         return await self._change(call, 'add user', request.name, password)
 
     async def _change_password(self, call: Call, request: pb.AuthUserChangePasswordRequest) -> bytes:
         await self._require_root(call)
         if request.password:
-            return await self._change(call, 'set password', request.name, await self._passwords.hash(request.password))
+            return await self._change(
+                call, 'set password', request.name, await self._passwords.hash(call.client, request.password)
+            )
         try:
             hashed = base64.b64decode(request.hashedPassword, validate=True)
         except ValueError:

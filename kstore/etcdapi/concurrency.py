@@ -164,8 +164,9 @@ class Concurrency:
         *,
         on_settled: Respond | None = None,
     ) -> Any:
+        asked = (compares, success, failure)
         try:
-            return await self._api.write_as(caller, Action.TXN, (compares, success, failure), on_settled=on_settled)
+            return await self._api.write_as(caller, Action.TXN, asked, on_settled=on_settled, client=self)
         except LeaseNotFound:
             raise _failure(errors.LEASE_NOT_FOUND()) from None
 

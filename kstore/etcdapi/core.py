@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Coroutine, Hashable, Sequence
 from functools import partial
 from typing import Any
 
@@ -93,13 +93,19 @@ class EtcdApi:
     async def write(self, call: Call | None, action: Action, *arguments: Any) -> Any:
         """Replicate a command for the client of a call, or else as root, and return its result. Raises StoreError."""
         caller = Caller(ROOT) if call is None else self.caller(call)
-        return await self.write_as(caller, action, arguments)
+        return await self.write_as(caller, action, arguments, client=call and call.client)
 
     async def write_as(
-        self, caller: Caller | None, action: Action, arguments: Sequence[Any], *, on_settled: Respond | None = None
+        self,
+        caller: Caller | None,
+        action: Action,
+        arguments: Sequence[Any],
+        *,
+        on_settled: Respond | None = None,
+        client: Hashable = None,
     ) -> Any:
         """Replicate a user's command, and return its result. Cancelling the task gives it up. Raises StoreError."""
-        write = partial(Write, action, arguments, caller=caller, on_settled=on_settled)
+        write = partial(Write, action, arguments, caller=caller, client=client, on_settled=on_settled)
         return await answer_of(lambda respond, gave_up: self.proposer.propose(write(respond, gave_up)))
 
     def acknowledge(self, revision: int) -> pb.ResponseHeader:

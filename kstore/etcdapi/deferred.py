@@ -58,7 +58,7 @@ class Deferred:
         self._store = store
         self._asked = asked
         queries = list(wide_reads(asked))
-        self.oldest = min(query.revision or store.revision for query in queries)
+        self.oldest = min((query.revision or store.revision for query in queries), default=store.revision)
         self._long = self._find_long(queries)
         self.is_shortened = bool(self._long)
         self.command = self._shortened(asked)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import parse_qs
 
 from kcore.env import Env
+from kcore.env.openfiles import may_serve_client
 from kcore.etcd import errors
 from kcore.network.exchange import Exchange
 from kcore.network.grpc import health
@@ -22,6 +23,7 @@ from kcore.network.http2.fields import Head
 from kcore.tasks import start_detached
 from kstore.etcdapi import failures, probes
 from kstore.etcdapi.pages import NOT_ALLOWED, NOT_FOUND, Page, PageCall
+from kstore.member.connection import IN_RESERVE_S
 from kstore.member.member import CONNECTIONS_MAX, Member
 
 if TYPE_CHECKING:
@@ -186,8 +188,8 @@ class _Http1(Http1Connection):
         super().connection_made(transport)
         self._client = ClientState(self._frontend.server, self.transport)
         self._frontend.connections[self] = lambda _: None
-        if len(self._frontend.connections) > CONNECTIONS_MAX:
-            self.transport.abort()
+        if len(self._frontend.connections) > CONNECTIONS_MAX or not may_serve_client(transport):
+            asyncio.get_running_loop().call_later(IN_RESERVE_S, self.transport.abort)  # enough for a health check
 
     def on_request(self, exchange: Exchange, head: Head) -> None:
         self._frontend.serve(self._client, exchange, head, has_api=self.has_api)

@@ -60,7 +60,7 @@ class JsonCall(Call):
             super().reply(message)
             return
         self._converting = len(message)
-        self._client.unsent.add(self._converting)
+        self.client.unsent.add(self._converting)
         self.end()
         self._convert(json_pieces(self._method.response.FromString(message)), [])
 
@@ -69,14 +69,14 @@ class JsonCall(Call):
             part = b''.join(islice(rest, PIECES_AT_ONCE))
             if part:
                 parts.append(part)
-                self._client.loop.call_soon(self._convert, rest, parts)
+                self.client.loop.call_soon(self._convert, rest, parts)
                 return
             page = Page(200, b''.join(parts), JSON)
             self._exchange.begin([*page.headers, *self._headers])
             self._write(page.body)
             self._exchange.end()
-        self._client.unsent.add(-self._converting)
-        self._client.wake()
+        self.client.unsent.add(-self._converting)
+        self.client.wake()
 
     def _take(self) -> bytes | None:
         buffer = self._buffer
@@ -111,7 +111,7 @@ class JsonCall(Call):
         return 0
 
     def _check_size(self) -> None:
-        most = 2 * self._client.server.message_bytes_max
+        most = 2 * self.client.server.message_bytes_max
         if len(self._buffer) > most:
             raise GrpcError(Code.RESOURCE_EXHAUSTED, f'grpc: received message larger than max ({most} bytes of JSON)')
         if self._tokens > VALUES_MAX:
@@ -129,7 +129,7 @@ class JsonCall(Call):
         except (Malformed, orjson.JSONDecodeError) as e:
             raise _invalid(str(e)) from None
         message: bytes = request.SerializeToString()
-        self._client.server.check_size(len(message))
+        self.client.server.check_size(len(message))
         return message
 
     def _encode(self, message: bytes) -> bytes:

@@ -18,7 +18,7 @@ from kstore.etcdapi.core import EtcdApi, Handler, Parts, has_ended
 from kstore.etcdapi.deferred import Deferred, wide_reads
 from kstore.etcdapi.proposer import Write
 from kstore.etcdapi.reader import RangeReader
-from kstore.etcdapi.results import Allowance, estimate
+from kstore.etcdapi.results import RESULTS_BYTES_MAX, Allowance, estimate
 from kstore.member.tickets import Respond, answer_of, unpack_result
 from kstore.model import Do
 from kstore.mvcc import operations
@@ -64,7 +64,7 @@ class KeyValues:
             operations.parse(*asked)  # a duplicate key is refused without a log entry
         guard = compares[0][0] if len(compares) == 1 and compares[0][1] is None else None
         size = estimate(self._store, (Do.TXN, *asked))
-        if any(wide_reads(asked)):
+        if size > RESULTS_BYTES_MAX or any(wide_reads(asked)):
             self._api.serve(call, self._txn_with_ranges(call, asked, size, guard))
         else:
             self._write(call, Action.TXN, asked, partial(_txn_response, asked), size, guard=guard)
@@ -87,7 +87,7 @@ class KeyValues:
             try:
                 if self._store.revision < result[0]:
                     await api.up_to_date()
-                async with self._reader.long_reads:
+                async with api.member.reads.long.taken_by(call.client):
                     return [api.header_field(result[0]), *await run_in_slices(deferred.response(result))]
             except StoreError as e:  # its own status would tell the client that nothing was written
                 raise ResultTooLarge(f'the transaction was applied at revision {result[0]}, but not read: {e}') from e
@@ -134,7 +134,7 @@ class KeyValues:
         caller = self._api.caller(call)
         gave_up = partial(has_ended, call)
         if not size:
-            proposer.propose(Write(action, arguments, respond, gave_up, caller, guard))
+            proposer.propose(Write(action, arguments, respond, gave_up, caller, guard, call.client))
             return
 
         def answered(packed: bytes) -> None:
@@ -145,9 +145,9 @@ class KeyValues:
             if call.is_closed:
                 self._results.give_back(size)
             else:
-                proposer.propose(Write(action, arguments, answered, gave_up, caller, guard))
+                proposer.propose(Write(action, arguments, answered, gave_up, caller, guard, call.client))
 
-        self._results.take(size, lambda: len(pack(arguments)), start)
+        self._results.take(call.client, size, lambda: len(pack(arguments)), start)
 
 
 def _put_response(result: Sequence[Any]) -> bytes:

@@ -112,7 +112,7 @@ class _Renewals:
         slot = [self._api.header_field(self._api.revision)]  # taken now: the lease may be gone at a later revision
         self._slots.append(slot)
         respond = partial(self._call.run, self._renewed, slot)
-        self._api.member.router.submit(Op.KEEPALIVE, request.ID, respond, None, self._gave_up)
+        self._api.member.router.submit(Op.KEEPALIVE, request.ID, respond, None, self._gave_up, client=self._call.client)
 
     def _renewed(self, slot: list[bytes], result: bytes) -> None:
         lease_id, ttl_s = unpack_result(result)

@@ -8,7 +8,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from functools import partial
 from itertools import chain
 
 from google_crc32c import extend as crc32c
@@ -19,12 +20,12 @@ from kcore.network.grpc.calls import Call
 from kcore.pacing import run_in_slices
 from kcore.steps import Steps
 from kstore.command import Action
-from kstore.errors import Overloaded, Refused
+from kstore.errors import Refused
 from kstore.etcdapi.cluster import catch_up, move_leader
 from kstore.etcdapi.core import EtcdApi, Handler
 from kstore.etcdfile import rows
 from kstore.etcdfile.bolt import BoltWriter
-from kstore.member.backups import BACKUPS_MAX
+from kstore.member.backups import STALLED_S, BackupPlaces
 from kstore.member.tickets import answer_of
 from kstore.model import NO_END, KeyValue
 from kstore.mvcc.records import VersionPlace
@@ -40,7 +41,7 @@ class Maintenance:
     def __init__(self, api: EtcdApi) -> None:
         self._api = api
         self._member = api.member
-        self._readers = 0
+        self._places = BackupPlaces(api.env.clock)
 
     def handlers(self) -> dict[str, Handler]:
         return {
@@ -110,34 +111,38 @@ class Maintenance:
     # -- reads of the whole store --------------------------------------------------------------------------------
 
     @contextlib.contextmanager
-    def _contents(self) -> Iterator[StoreContents]:
-        """A fixed view of the store, which is read while the member goes on."""
-        if self._readers >= BACKUPS_MAX:
-            raise Overloaded(f'more than {BACKUPS_MAX} snapshots and hashes are under way')
-        self._readers += 1
+    def _contents(self, call: Call) -> Iterator[tuple[StoreContents, Callable[[], Awaitable[None]]]]:
+        """A fixed view of the store, and the pause in which the member goes on and the client reads."""
+        end = partial(call.end, Refused(f'this snapshot was not read for {STALLED_S:.0f} s, and gave way to another'))
+
+        async def pause() -> None:
+            self._places.progressed(end)
+            await asyncio.sleep(0)
+            await call.drain()
+
+        self._places.take(end)
         try:
             with read_out(self._member.fsm) as contents:
-                yield contents
+                yield contents, pause
         except OSError as e:
             raise Refused(str(e.strerror)) from e
         finally:
-            self._readers -= 1
+            self._places.leave(end)
 
     async def _snapshot(self, call: Call, request: pb.SnapshotRequest) -> None:
         """Send the database, and then its SHA-256. A first pass finds its size and root, so no file is needed."""
         await self._admit(call)
-        with self._contents() as contents:
+        with self._contents(call) as (contents, pause):
             layout = BoltWriter()
             digest = hashlib.sha256()
             for _ in _chunks(layout.body(rows.buckets(contents))):
-                await asyncio.sleep(0)
+                await pause()
             remaining = layout.size_bytes
             for chunk in _chunks(chain([layout.head()], BoltWriter().body(rows.buckets(contents)))):
                 remaining -= len(chunk)
                 digest.update(chunk)
                 call.send(pb.SnapshotResponse(remaining_bytes=remaining, blob=chunk).SerializeToString())
-                await asyncio.sleep(0)
-                await call.drain()
+                await pause()
         call.send(pb.SnapshotResponse(blob=digest.digest()).SerializeToString())
 
     async def _hash(self, call: Call, request: pb.HashRequest) -> pb.HashResponse:
@@ -149,7 +154,7 @@ class Maintenance:
         await self._admit(call)
         store = self._member.store
         store.check_revision(request.revision)
-        with self._contents() as contents, store.holding(store.compacted):
+        with self._contents(call) as (contents, pause), store.holding(store.compacted):
             revision = max(request.revision, 0) or contents.revision
             compacted = contents.compacted
             is_empty = await run_in_slices(
@@ -167,7 +172,7 @@ class Maintenance:
                 unpaused = unpaused + len(row)
                 if unpaused >= CHUNK_BYTES:
                     unpaused = 0
-                    await asyncio.sleep(0)
+                    await pause()
         header = self._api.header(contents.revision)
         return pb.HashKVResponse(header=header, hash=crc, compact_revision=compacted or -1)
 

@@ -4,20 +4,20 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
 
 import bcrypt
 
-from kcore.etcd import errors
 from kcore.network.grpc.status import Code, GrpcError
+from kstore.member.sharing import Places
 
 T = TypeVar('T')
 
 THREADS = 2
 WAITING_MAX = 256
-"""Passwords that wait for a thread; one more is refused."""
+"""Passwords of one connection that wait for a thread; one more is refused."""
 PASSWORD_BYTES_MAX = 72
 """The most that bcrypt takes. A longer password cannot be set."""
 _HASH = re.compile(rb'\$2[aby]\$(0[4-9]|1[0-6])\$[./A-Za-z0-9]{53}')
@@ -28,33 +28,28 @@ class Passwords:
     def __init__(self, cost: int) -> None:
         self._cost = cost
         self._threads = ThreadPoolExecutor(THREADS, 'passwords')
-        self._waiting = 0
+        self._places = Places(THREADS, WAITING_MAX, 'passwords')
 
-    async def hash(self, password: str) -> bytes:
-        """Hash a password with bcrypt. Raises GrpcError."""
+    async def hash(self, client: Hashable, password: str) -> bytes:
+        """Hash a password with bcrypt. Raises GrpcError, Overloaded."""
         if len(password.encode()) > PASSWORD_BYTES_MAX:
             raise GrpcError(Code.UNKNOWN, f'bcrypt: password length exceeds {PASSWORD_BYTES_MAX} bytes')
-        return await self._run(bcrypt.hashpw, password.encode(), bcrypt.gensalt(self._cost, b'2a'))
+        return await self._run(client, bcrypt.hashpw, password.encode(), bcrypt.gensalt(self._cost, b'2a'))
 
-    async def matches(self, password: str, hashed: bytes) -> bool:
+    async def matches(self, client: Hashable, password: str, hashed: bytes) -> bool:
         """Whether a password matches a hash.
 
-        As in older etcd, only the start of a long one counts. Raises GrpcError.
+        As in older etcd, only the start of a long one counts. Raises Overloaded.
         """
         try:
             start = password.encode()[:PASSWORD_BYTES_MAX]
-            return _HASH.fullmatch(hashed) is not None and await self._run(bcrypt.checkpw, start, hashed)
+            return _HASH.fullmatch(hashed) is not None and await self._run(client, bcrypt.checkpw, start, hashed)
         except ValueError:  # the salt is malformed
             return False
 
     def close(self) -> None:
         self._threads.shutdown(wait=False, cancel_futures=True)
 
-    async def _run(self, function: Callable[..., T], *arguments: Any) -> T:
-        if self._waiting >= WAITING_MAX:
-            raise errors.REQUEST_TOO_MANY_REQUESTS()
-        self._waiting += 1
-        try:
+    async def _run(self, client: Hashable, function: Callable[..., T], *arguments: Any) -> T:
+        async with self._places.taken_by(client):
             return await asyncio.get_running_loop().run_in_executor(self._threads, function, *arguments)
-        finally:
-            self._waiting -= 1

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -39,6 +39,8 @@ class Write:
     caller: Caller | None
     guard: bytes | None = None
     """The key of a compare-and-swap: see kstore.member.contention."""
+    client: Hashable = None
+    """The connection: see `Tickets.open`."""
     on_settled: Respond | None = None
     """Gets the final result, for which the member goes on asking after a Timeout, or after the client has given up.
 
@@ -55,6 +57,7 @@ class _Held:
     respond: Respond
     guard: bytes | None
     gave_up: GaveUp
+    client: Hashable
     since: float
 
 
@@ -99,9 +102,9 @@ class Proposer:
         if len(command) > COMMAND_BYTES_MAX:
             answered(failure(too_large(command)))
         elif session.known:
-            self._submit(command, answered, write.guard, write.gave_up)
+            self._submit(command, answered, write.guard, write.gave_up, write.client)
         else:
-            self._hold(session, _Held(command, answered, write.guard, write.gave_up, self._now()))
+            self._hold(session, _Held(command, answered, write.guard, write.gave_up, write.client, self._now()))
 
     def _answered(self, session: _Session, sequence: int, write: Write, result: bytes) -> None:
         code = result[0]
@@ -145,10 +148,15 @@ class Proposer:
         return _Session(self._rng.getrandbits(63) + 1)
 
     def _submit(
-        self, command: bytes, respond: Respond, guard: bytes | None = None, gave_up: GaveUp = never_gives_up
+        self,
+        command: bytes,
+        respond: Respond,
+        guard: bytes | None = None,
+        gave_up: GaveUp = never_gives_up,
+        client: Hashable = None,
     ) -> None:
         try:
-            self._member.router.submit(WRITE, command, respond, guard, gave_up)
+            self._member.router.submit(WRITE, command, respond, guard, gave_up, client=client)
         except Overloaded as e:
             respond(failure(e))
 
@@ -163,7 +171,7 @@ class Proposer:
             self._open(session)
 
     def _open(self, session: _Session) -> None:
-        self._submit(Command(Action.NOTHING, client=session.id).encode(), lambda result: self._opened(session, result))
+        self._submit(Command(Action.NOTHING, client=session.id).encode(), partial(self._opened, session), client=self)
 
     def _opened(self, session: _Session, result: bytes) -> None:
         """Release the held writes. If the session could not be opened, those that have time left try again."""
@@ -176,7 +184,7 @@ class Proposer:
             if write.gave_up():
                 write.respond(failure(NoLeader('the client has given up')))
             elif session.known:
-                self._submit(write.command, write.respond, write.guard, write.gave_up)
+                self._submit(write.command, write.respond, write.guard, write.gave_up, write.client)
             elif result[0] not in _UNSETTLED:
                 write.respond(result)
             elif self._now() - write.since < self._member.config.request_timeout_s:

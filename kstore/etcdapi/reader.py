@@ -6,7 +6,6 @@ other requests are served in between.
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable
 from functools import partial
 
@@ -22,7 +21,7 @@ from kstore.etcdapi import translation
 from kstore.etcdapi.core import EtcdApi, Parts
 from kstore.model import RangeQuery
 from kstore.mvcc import operations, txn
-from kstore.mvcc.reading import LONG_READS_MAX, UNLIMITED, AnswerLimits, RangeRead, RangeResult
+from kstore.mvcc.reading import UNLIMITED, AnswerLimits, RangeRead, RangeResult
 from kstore.mvcc.store import Store
 from kstore.mvcc.walk import Moment, cost_of
 
@@ -87,7 +86,7 @@ class RangeReader:
         self._api = api
         self._member = api.member
         self._store = api.member.store
-        self.long_reads = asyncio.Semaphore(LONG_READS_MAX)
+        self._turns = api.member.reads
 
     def range(self, call: Call, request: pb.RangeRequest) -> None:
         serializable = request.serializable
@@ -160,19 +159,25 @@ class RangeReader:
         call.reply(self._api.header_field() + response.SerializeToString())
 
     def _read(self, call: Call, plan: Plan) -> None:
+        self._turns.begin(call.client, partial(call.run, self._begin, call, plan))
+
+    def _begin(self, call: Call, plan: Plan) -> None:
+        if not call.writable:
+            call.when_writable(partial(self._read, call, plan))
+            return
         job = SteppedJob(plan())
-        if job.advance():
+        if self._turns.advance(job):
             call.reply_parts(job.result)
         else:
             self._api.serve(call, self._read_long(call, plan, job))
             call.when_closed(job.close)
 
     async def _read_long(self, call: Call, plan: Plan, job: SteppedJob[Parts]) -> Parts:
-        if self.long_reads.locked():  # a read that waits must hold no memory
+        if not self._turns.long.is_free(call.client):  # a read that waits must hold no memory
             job.close()
             job = SteppedJob(plan())
         while True:
-            async with self.long_reads:
+            async with self._turns.long.taken_by(call.client):
                 if call.writable:
                     return await finish(job)
             job.close()

@@ -6,11 +6,11 @@ result. So writes wait while the results of those in flight may be large.
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from typing import Any
 
 from kstore.errors import Overloaded
+from kstore.member.sharing import FairQueue
 from kstore.member.tickets import INFLIGHT_BYTES_MAX
 from kstore.model import Do, PutFlag
 from kstore.mvcc.store import Store
@@ -25,10 +25,10 @@ _PREV_KV = int(PutFlag.PREV_KV)
 
 
 def estimate(store: Store, op: Sequence[Any]) -> int:
-    """The size of the key-values in the result of an operation, if it ran now."""
+    """The size of the key-values in the result of an operation, if it ran now. It stops counting at a large one."""
     match op:
         case Do.TXN, _, *branches:
-            return max(sum(estimate(store, inner) for inner in branch) for branch in branches)
+            return max(_of_branch(store, branch) for branch in branches)
         case Do.RANGE, key, *rest:
             return _size(store, key, rest[0] if rest else None)
         case Do.PUT, key, _, _, flags if flags & _PREV_KV:
@@ -38,19 +38,28 @@ def estimate(store: Store, op: Sequence[Any]) -> int:
     return 0
 
 
+def _of_branch(store: Store, branch: Sequence[Any]) -> int:
+    size = 0
+    for op in branch:
+        size += estimate(store, op)
+        if size > RESULTS_BYTES_MAX:
+            break
+    return size
+
+
 def _size(store: Store, key: bytes, end: bytes | None) -> int:
     return len(store.current(key) or b'') if end is None and store.whole else RANGE_BYTES
 
 
 class Allowance:
-    """Starts writes in their order, as long as their results fit."""
+    """Starts each client's writes in their order, as long as their results fit."""
 
     def __init__(self) -> None:
         self._used = self._waiting_bytes = 0
-        self._waiting: deque[tuple[int, int, Callable[[], None]]] = deque()
+        self._waiting: FairQueue[tuple[int, int, Callable[[], None]]] = FairQueue()
         self._is_starting = False
 
-    def take(self, size: int, request_bytes: Callable[[], int], start: Callable[[], None]) -> None:
+    def take(self, client: Hashable, size: int, request_bytes: Callable[[], int], start: Callable[[], None]) -> None:
         """Reserve `size` bytes for a result, and call `start` once they fit.
 
         `give_back` must follow. Raises Overloaded.
@@ -58,10 +67,10 @@ class Allowance:
         if not self._waiting and self._used < RESULTS_BYTES_MAX:
             self._used += size
             start()
-        elif self._waiting_bytes < INFLIGHT_BYTES_MAX:
+        elif self._waiting_bytes < INFLIGHT_BYTES_MAX or not self._waiting.count(client):
             held = CALL_BYTES + request_bytes()
             self._waiting_bytes += held
-            self._waiting.append((size, held, start))
+            self._waiting.append(client, (size, held, start))
         else:
             raise Overloaded('too many writes wait for room for their results')
 
@@ -71,7 +80,7 @@ class Allowance:
             return  # a write has ended at once
         self._is_starting = True
         while self._waiting and self._used < RESULTS_BYTES_MAX:
-            size, held, start = self._waiting.popleft()
+            size, held, start = self._waiting.pop()
             self._waiting_bytes -= held
             self._used += size
             start()

@@ -183,6 +183,8 @@ def fill_operation(response: pb.ResponseOp, op: Sequence[Any], done: Sequence[An
         fill_delete(response.response_delete_range, done).header.revision = done[0]
     elif op[0] == _TXN:
         fill_txn(response.response_txn, op[1:], done).header.SetInParent()
+    elif done[4]:  # the values have grown since their size was estimated
+        raise GrpcError(Code.RESOURCE_EXHAUSTED, 'etcdserver: the transaction was applied, but it read too much')
     else:
         found = response.response_range
         found.header.revision, found.count, found.more = done[:3]

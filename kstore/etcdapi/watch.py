@@ -19,6 +19,8 @@ from kstore.mvcc.watch import WATCH_ROWS
 
 WATCHERS_MAX = 100_000
 """The most watchers on all streams of a member. Each KiB of a watcher's keys counts as one more."""
+SMALL_STREAM_WATCHERS = 100
+"""A stream with fewer watchers may go a tenth beyond that limit, so that no single client uses it all."""
 HELD_BYTES_MAX = 64 * 1024
 """The requests of one stream that may wait for a follower to catch up. More are served at its present revision."""
 NO_WATCH = -1
@@ -120,7 +122,8 @@ class WatchCall:
             return 'mvcc: watcher range is empty'
         if request.watch_id and request.watch_id in self._watchers:
             return 'mvcc: duplicate watch ID provided on the WatchStream'
-        if self._all.weight >= WATCHERS_MAX:
+        spare = WATCHERS_MAX // 10 if len(self._watchers) < SMALL_STREAM_WATCHERS else 0
+        if self._all.weight >= WATCHERS_MAX + spare:
             return f'etcdserver: this member has reached its limit of {WATCHERS_MAX} watchers'
         return ''
 

@@ -15,7 +15,8 @@ from typing import Any, Protocol, cast
 
 import structlog
 
-from kstore.errors import Corrupt, ProtocolError, StoreError
+from kcore.env.openfiles import may_serve_client
+from kstore.errors import Corrupt, ProtocolError, ResultTooLarge, StoreError
 from kstore.member.tickets import Cancellations
 from kstore.member.watching import Pumps, Watches
 from kstore.mvcc.encoding import Scope
@@ -32,6 +33,7 @@ from kstore.wire import (
     failure,
     frame,
     pack,
+    refusal,
     reply,
     unpack,
 )
@@ -46,6 +48,10 @@ RECEIVING_S = 0.1
 """The interval at which a member sends `Stream.RECEIVING` to a client whose request has only partly arrived."""
 HELLO_TIMEOUT_S = 10.0
 """A connection that has sent no hello by then is closed."""
+IN_RESERVE_S = 2.0
+"""The same for a connection that only a member may keep."""
+RESULT_BYTES_MAX = FRAME_BYTES_MAX - 16
+"""The largest result. A client would close the connection at a larger frame, and ask again."""
 
 
 class Outbox:
@@ -147,6 +153,11 @@ def _is_from_member(first: bytes) -> bool:
         return False
 
 
+def _unavailable(why: str) -> bytes:
+    """The response of HTTP/1.1 to a client for which there is no room."""
+    return f'HTTP/1.1 503 Service Unavailable\r\nContent-Length: {len(why) + 1}\r\n\r\n{why}\n'.encode()
+
+
 class Connection(asyncio.Protocol):
     """One accepted connection, from a client or a peer."""
 
@@ -170,13 +181,17 @@ class Connection(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._out: list[bytes] = []
         self._out_bytes = 0
-        self._deferred: deque[tuple[int, Callable[[], bytes | None]]] = deque()
+        self._deferred: deque[Callable[[], None]] = deque()
         self._transport: asyncio.Transport | None = None
         self._receive: Callable[[bytes], None] = self._on_hello
         self._timer: asyncio.TimerHandle | None = None
         self._stuck = False
         self.is_client = False
         """Whether the other side has greeted as a client of our own protocol."""
+        self.is_member = False
+        """Whether it has greeted as a member."""
+        self._no_room = ''
+        """Why a client cannot be served on this connection; empty if it can."""
         self._receiving_noted_at = self._loop.time()
         self._first: bytes | None = b''
         """What has arrived while the protocol is still unknown; None once it is ours."""
@@ -198,6 +213,23 @@ class Connection(asyncio.Protocol):
     def has_given_up(self, request: int) -> bool:
         """Whether the client has cancelled a request, or has left. On a new connection it sends its requests again."""
         return self._transport is None or self.cancelled.has(request)
+
+    @property
+    def is_in_reserve(self) -> bool:
+        """Whether the connection has a descriptor that is not for clients: see `kcore.env.openfiles`."""
+        return self._transport is not None and not may_serve_client(self._transport)
+
+    def keep_for_members(self, why: str) -> None:
+        """Close this new connection unless a member greets on it soon. A client is told why."""
+        if self._for_clients and self._timer is not None:
+            self._no_room = why
+            self._timer.cancel()
+            self._timer = self._loop.call_later(IN_RESERVE_S, self.abort)
+
+    def _turn_away(self, farewell: bytes) -> None:
+        self._receive = lambda payload: None
+        self._queue(farewell)
+        self.close()
 
     # -- asyncio.Protocol ----------------------------------------------------------------------------------------
 
@@ -287,22 +319,20 @@ class Connection(asyncio.Protocol):
             self.flush()
 
     def answer(self, request: int, result: bytes) -> None:
+        if len(result) > RESULT_BYTES_MAX:
+            result = failure(
+                ResultTooLarge(f'the request was served, but its result is over {FRAME_BYTES_MAX >> 20} MiB')
+            )
         self.send(reply(request, result))
 
-    def answer_when_writable(self, request: int, result: Callable[[], bytes | None]) -> None:
-        """Answer with a result that may be large. It is computed only while the client keeps reading.
-
-        If `result` returns None, it sees to the answer itself.
-        """
-        self._deferred.append((request, result))
+    def when_writable(self, answer: Callable[[], None]) -> None:
+        """Call a function whose answer may be large, but only while the client keeps reading."""
+        self._deferred.append(answer)
         self._answer_deferred()
 
     def _answer_deferred(self) -> None:
         while self._deferred and self.writable:
-            request, result = self._deferred.popleft()
-            found = result()
-            if found is not None:
-                self.answer(request, found)
+            self._deferred.popleft()()
 
     def call_soon_pump(self) -> None:
         self._handler.pumps.add(self._pump)
@@ -357,6 +387,9 @@ class Connection(asyncio.Protocol):
         self._first = first
         if len(first) >= len(b'PRI') and self._transport is not None and self._timer is not None:
             self._first = None
+            if self._no_room:
+                self._turn_away(b'' if first.startswith(b'PRI') else _unavailable(self._no_room))
+                return b''
             self._timer.cancel()
             self._handler.http_frontend.accept(self._transport, first, self.connection_lost)
         return b''
@@ -375,6 +408,9 @@ class Connection(asyncio.Protocol):
         theirs = Hello.decode(payload)
         if theirs.role is Role.PEER and not self._for_peers:
             raise ProtocolError('a member connected to a client URL; it needs one of --listen-peer-urls')
+        if self._no_room and not theirs.member:
+            self._turn_away(refusal(self._no_room))
+            return
         ours = self._handler.hello(theirs)
         if self._timer is not None:
             self._timer.cancel()
@@ -383,6 +419,7 @@ class Connection(asyncio.Protocol):
         self._receive = self._on_peer_frame if theirs.role is Role.PEER else self._on_request
         self.send(ours.encode())
         self.is_client = not theirs.member
+        self.is_member = not self.is_client
         if self.peer:
             self._secret = theirs.proof
             self._handler.peer_joined(self)

@@ -28,6 +28,7 @@ from typing import Any, NoReturn
 import structlog
 
 from kcore.env import Env, is_full
+from kcore.env.disk import is_out_of_files
 from kcore.statefile import Damaged, add_checksum, read_state
 from kcore.tasks import set_within
 from kstore import migrations
@@ -344,9 +345,9 @@ class HistoryCheck:
         try:
             await self._disk.offload(self._disk.overwrite, self._path, add_checksum(text))
         except OSError as e:
-            if not is_full(e):
+            if not (is_full(e) or is_out_of_files(e)):
                 raise
-            self._changed.set()  # a member goes on with a full disk, and this is tried again
+            self._changed.set()  # a member goes on meanwhile, and this is tried again
 
     def _read(self) -> dict[str, Any]:
         try:

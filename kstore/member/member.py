@@ -14,6 +14,7 @@ from typing import Any, NoReturn
 import structlog
 
 from kcore.env import Env
+from kcore.env.openfiles import client_descriptors
 from kcore.ip import is_loopback, split_address
 from kcore.network.tls import ClientTls
 from kcore.pacing import run_in_slices
@@ -40,6 +41,7 @@ from kstore.member.replay import replayed
 from kstore.member.requests import Requests
 from kstore.member.revoked import close_revoked
 from kstore.member.router import Router
+from kstore.member.sharing import ReadTurns
 from kstore.member.space import Space
 from kstore.member.tickets import Tickets
 from kstore.member.troubles import Troubles
@@ -60,7 +62,9 @@ from kstore.wire import LEVEL, Hello, Op, Peer, Role, Stream, cluster_id
 log = structlog.get_logger('kstore.member')
 
 CONNECTIONS_MAX = 10_000
-"""Open connections of clients and peers; one more is closed at once."""
+"""The open connections beyond which only members are served."""
+MEMBER_CONNECTIONS_MAX = 1_000
+"""The further connections that are accepted to see whether they are a member's."""
 NEWCOMERS_MAX = 16
 """The most peers that are dialled although the log does not name them yet. Beyond that, the earliest is forgotten."""
 PROGRESS_S = 1.0
@@ -105,6 +109,7 @@ class Member:
         self.connections: dict[Connection, None] = {}  # ordered, so that a simulation replays exactly
         self._revoked_key = config.revoked_key.encode()
         self._serving = True
+        self._client_descriptors = client_descriptors()
         self.leader_changes = 0
         self._elections: deque[dict[str, Any]] = deque(maxlen=20)
         self._listen()
@@ -145,8 +150,9 @@ class Member:
         )
         self.verifier = Verifier(self.fsm, node, self.router, config.hash_check_s, config.advice)
         self.flusher = Flusher(self.fsm, self.space, clock, config.flush_ms / 1000)
-        self.backups = Backups(self.fsm)
+        self.backups = Backups(self.fsm, clock)
         self.usage = Usage(self.store, clock)
+        self.reads = ReadTurns()
         self._requests = Requests(
             store=self.store,
             hub=self.hub,
@@ -160,7 +166,7 @@ class Member:
             status=self.status,
             following=lambda: node.leader_id not in (0, config.id),
             access=self.access,
-            ranges=RangeReads(self.store, self.access),
+            ranges=RangeReads(self.store, self.access, self.reads),
         )
 
     def _listen(self) -> None:
@@ -290,13 +296,24 @@ class Member:
         self.access.check_peers([connection])
 
     def opened(self, connection: Connection) -> None:
-        if len(self.connections) >= CONNECTIONS_MAX:
-            log.warning('connection refused', client=connection.name, err=f'more than {CONNECTIONS_MAX} connections')
+        if not self._serving or len(self.connections) >= CONNECTIONS_MAX + MEMBER_CONNECTIONS_MAX:
             connection.close()
-        elif not self._serving:
-            connection.close()
+        elif len(self.connections) >= CONNECTIONS_MAX:
+            log.warning('only a member may connect', client=connection.name, connections=len(self.connections))
+            connection.keep_for_members(f'the store member has reached its limit of {CONNECTIONS_MAX} connections')
+        elif connection.is_in_reserve:
+            connection.keep_for_members('the store member has reached its limit of open files: see `ulimit -Hn`')
         self.connections[connection] = None
         self._close_revoked([connection])
+
+    def _shed_clients(self) -> None:
+        """Close the clients that a lowered limit of open files has left in the reserve."""
+        before = self._client_descriptors
+        self._client_descriptors = client_descriptors()
+        if self._client_descriptors < before:
+            for connection in tuple(self.connections):
+                if not connection.is_member and connection.is_in_reserve:
+                    connection.abort()
 
     def closed(self, connection: Connection) -> None:
         self.connections.pop(connection, None)
@@ -358,6 +375,7 @@ class Member:
     def _ticked(self) -> None:
         self.troubles.check_if_due()
         self.histories.tick()
+        self._shed_clients()
 
     def _tell_clients(self, hindrance: str) -> None:
         for connection in self.connections:

@@ -8,28 +8,40 @@ from functools import partial
 
 from kcore.steps import SteppedJob, Steps
 from kcore.tasks import start_detached
-from kstore.errors import StoreError
+from kstore.errors import Overloaded, StoreError
 from kstore.member.access import Access
 from kstore.member.connection import Connection
+from kstore.member.sharing import ReadTurns
 from kstore.model import RangeQuery
-from kstore.mvcc.reading import LONG_READS_MAX
-from kstore.mvcc.store import Store
+from kstore.mvcc.store import Store, is_one
 from kstore.wire import failure, success
 
 
 class RangeReads:
-    def __init__(self, store: Store, access: Access) -> None:
+    def __init__(self, store: Store, access: Access, turns: ReadTurns) -> None:
         self._store = store
         self._access = access
-        self._long_reads = asyncio.Semaphore(LONG_READS_MAX)
+        self._turns = turns
 
-    def read(self, connection: Connection, number: int, query: RangeQuery) -> bytes | None:
-        """The packed result of a short read. A long one returns None, and is answered later."""
+    def serve(self, connection: Connection, number: int, query: RangeQuery) -> None:
+        """Answer a query, once the client reads and it is its turn."""
+        connection.when_writable(partial(self._read if is_one(query) else self._queue, connection, number, query))
+
+    def _queue(self, connection: Connection, number: int, query: RangeQuery) -> None:
+        try:
+            self._turns.begin(connection, partial(self._read, connection, number, query))
+        except Overloaded as e:
+            connection.answer(number, failure(e))
+
+    def _read(self, connection: Connection, number: int, query: RangeQuery) -> None:
+        if not connection.writable:
+            self.serve(connection, number, query)
+            return
         job = SteppedJob(self._result(connection, query))
-        if job.advance():
-            return job.result
-        start_detached('range', self._read_long(connection, number, query, job))
-        return None
+        if self._turns.advance(job):
+            connection.answer(number, job.result)
+        else:
+            start_detached('range', self._read_long(connection, number, query, job))
 
     def _result(self, connection: Connection, query: RangeQuery) -> Steps[bytes]:
         try:
@@ -40,14 +52,18 @@ class RangeReads:
         return success(found.encode())
 
     async def _read_long(self, connection: Connection, number: int, query: RangeQuery, job: SteppedJob[bytes]) -> None:
-        if self._long_reads.locked():  # a read that waits must hold no memory
+        if not self._turns.long.is_free(connection):  # a read that waits must hold no memory
             job.close()
             job = SteppedJob(self._result(connection, query))
-        with contextlib.closing(job):
-            async with self._long_reads:
-                while connection.writable:  # a member that stops closes its connections before its tables
-                    if job.advance():
-                        connection.answer(number, job.result)
-                        return
-                    await asyncio.sleep(0)
-        connection.answer_when_writable(number, partial(self.read, connection, number, query))
+        try:
+            with contextlib.closing(job):
+                async with self._turns.long.taken_by(connection):
+                    while connection.writable:  # a member that stops closes its connections before its tables
+                        if job.advance():
+                            connection.answer(number, job.result)
+                            return
+                        await asyncio.sleep(0)
+        except Overloaded as e:
+            connection.answer(number, failure(e))
+        else:
+            self.serve(connection, number, query)

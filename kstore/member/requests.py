@@ -76,10 +76,11 @@ class Requests:
             raise too_large(command)
         command = self.access.stamped(connection, command)
         gave_up = partial(connection.has_given_up, number)
-        self.router.submit(WRITE, command, partial(connection.answer, number), guard, gave_up)
+        self.router.submit(WRITE, command, partial(connection.answer, number), guard, gave_up, client=connection)
 
     def _submit(self, connection: Connection, number: int, op: Op, body: Any) -> None:
-        self.router.submit(op, body, partial(connection.answer, number), None, partial(connection.has_given_up, number))
+        gave_up = partial(connection.has_given_up, number)
+        self.router.submit(op, body, partial(connection.answer, number), None, gave_up, client=connection)
 
     def _cancel(self, connection: Connection, number: int, request: Any) -> None:
         connection.cancelled.add(operations.check_int(request, 'request'))
@@ -90,7 +91,7 @@ class Requests:
 
         def ready(error: StoreError | None) -> None:
             if error is None:
-                connection.answer_when_writable(number, partial(self.ranges.read, connection, number, query))
+                self.ranges.serve(connection, number, query)
             else:
                 connection.answer(number, failure(error))
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict, deque
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from functools import partial
 from typing import Any, NoReturn
 
@@ -72,10 +72,17 @@ class Router:
         """Tickets that reached their deadline."""
 
     def submit(
-        self, op: int, body: Any, respond: Respond, guard: bytes | None = None, gave_up: GaveUp = never_gives_up
+        self,
+        op: int,
+        body: Any,
+        respond: Respond,
+        guard: bytes | None = None,
+        gave_up: GaveUp = never_gives_up,
+        *,
+        client: Hashable = None,
     ) -> None:
         """Have the leader serve a request. Raises Overloaded."""
-        self._route(self._tickets.open(op, body, respond, guard, gave_up))
+        self._route(self._tickets.open(op, body, respond, guard, gave_up, client))
 
     async def ask(self, op: int, body: Any, guard: bytes | None = None) -> Any:
         """Have the leader serve a request, and return the body of its result. Raises StoreError."""
@@ -132,7 +139,7 @@ class Router:
             respond(failure(NotLeader('leadership has moved')))
             return
         try:
-            ticket = self._tickets.open(op, body, respond, guard, partial(self._cancelled[peer].has, number))
+            ticket = self._tickets.open(op, body, respond, guard, partial(self._cancelled[peer].has, number), peer)
         except Overloaded as e:
             respond(failure(e))
             return

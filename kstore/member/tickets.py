@@ -11,23 +11,28 @@ from __future__ import annotations
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass, replace
 from typing import Any
 
 import msgpack
 
 from kcore.env import Clock
-from kstore.command import Command
+from kstore.command import COMMAND_BYTES_MAX, Command
 from kstore.errors import NoLeader, Overloaded, StoreError, Timeout, from_wire
 from kstore.wire import WRITE, failure, split_result
 
 INFLIGHT_MAX = 20_000
-"""Requests in flight at one member; one more is refused as Overloaded."""
+"""Requests in flight at one member."""
 ORDINARY_INFLIGHT_MAX = 18_000
 """The lower limit for writes in flight. The difference is reserved for lease renewals and operators."""
 INFLIGHT_BYTES_MAX = 128 * 1024 * 1024
-"""Bytes of commands in flight at one member; a write beyond that is refused as Overloaded."""
+"""Bytes of commands in flight at one member."""
+OWN_REQUESTS_MAX = 16
+"""The requests that each client may have in flight beyond those limits, with the bytes of one largest command.
+
+A follower has admitted what it forwards, so it may have as much beyond them as within them.
+"""
 SLOWEST_BYTES_PER_S = 100_000
 """The rate that a write's deadline allows for: a link of 5 Mbit/s, which carries the bytes up to six times."""
 CANCELLATIONS_MAX = 4_096
@@ -94,6 +99,8 @@ class Ticket:
     """Whether an earlier attempt by this member may have been applied."""
     forwarded_in: int = 0
     """The term in which a follower forwarded the request to this member; 0 for a request of its own clients."""
+    charged_to: Hashable = None
+    """The client in whose own room the request was admitted; None if it is within the member's limits."""
 
     @property
     def command(self) -> Command | None:
@@ -119,25 +126,45 @@ class Tickets:
         self._timeout_s = timeout_s
         self._wake = wake
         self.inflight = self._bytes = 0
+        self._beyond: dict[Hashable, tuple[int, int]] = {}
+        """The requests and the bytes that each client has beyond the member's limits."""
         self.waiting: list[Ticket] = []
 
-    def open(
-        self, op: int, body: Any, respond: Respond, guard: bytes | None = None, gave_up: GaveUp = never_gives_up
+    def open(  # noqa: PLR0917 — every write passes here, and keywords are slower
+        self,
+        op: int,
+        body: Any,
+        respond: Respond,
+        guard: bytes | None = None,
+        gave_up: GaveUp = never_gives_up,
+        client: Hashable = None,
     ) -> Ticket:
-        """Admit a request. Raises Overloaded."""
+        """Admit a request. Raises Overloaded.
+
+        client: its connection, or the id of the follower that forwarded it. None for the member's own.
+        """
         most, size = (ORDINARY_INFLIGHT_MAX, len(body)) if op == WRITE else (INFLIGHT_MAX, 0)
-        if self.inflight >= most:
-            raise Overloaded(f'more than {most} requests under way')
-        if self._bytes + size > INFLIGHT_BYTES_MAX:
-            raise Overloaded(f'more than {INFLIGHT_BYTES_MAX} bytes of writes under way')
-        self.inflight += 1
-        self._bytes += size
         deadline = self._now() + self._timeout_s + size / SLOWEST_BYTES_PER_S
-        return Ticket(op, body, respond, deadline, guard, size, gave_up)
+        if self.inflight < most and self._bytes + size <= INFLIGHT_BYTES_MAX:
+            self.inflight += 1
+            self._bytes += size
+            return Ticket(op, body, respond, deadline, guard, size, gave_up)
+        requests, held = self._beyond.get(client, (0, 0))
+        room = (most, INFLIGHT_BYTES_MAX) if isinstance(client, int) else (OWN_REQUESTS_MAX, COMMAND_BYTES_MAX)
+        if client is None or requests >= room[0] or held + size > room[1]:
+            limit = f'{most} requests' if self.inflight >= most else f'{INFLIGHT_BYTES_MAX} bytes of writes'
+            raise Overloaded(f'more than {limit} under way')
+        self._beyond[client] = (requests + 1, held + size)
+        return Ticket(op, body, respond, deadline, guard, size, gave_up, charged_to=client)
 
     def finish(self, ticket: Ticket, result: bytes) -> None:
-        self.inflight -= 1
-        self._bytes -= ticket.size
+        if ticket.charged_to is None:
+            self.inflight -= 1
+            self._bytes -= ticket.size
+        else:
+            requests, held = self._beyond.pop(ticket.charged_to)
+            if requests > 1:
+                self._beyond[ticket.charged_to] = (requests - 1, held - ticket.size)
         ticket.respond(result)
 
     def fail(self, ticket: Ticket, error: StoreError) -> None:

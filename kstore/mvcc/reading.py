@@ -21,8 +21,6 @@ from kstore.wire import pack, unpack
 
 RANGE_BYTES_MAX = 4 * 1024 * 1024
 """Bytes of key-values in one answer; a longer one is cut there, and the client fetches on at the same revision."""
-LONG_READS_MAX = 4
-"""The reads of each protocol that need several iterations and run at a time. Further ones wait."""
 RANGE_KEYS_MAX = 100_000
 """The most key-values in one answer, fewer than a frame may have items (`wire.ITEMS_MAX`). A longer one is cut."""
 RUN_BYTES_MAX = 4 * 1024 * 1024

@@ -30,6 +30,7 @@ from kstore.mvcc.operations import (
     check_key,
     check_put_arguments,
 )
+from kstore.mvcc.reading import RangeResult
 from kstore.mvcc.records import VersionPlace, array_head, pack_array
 from kstore.mvcc.store import Change, Store
 from kstore.mvcc.walk import Moment, RangeScan, cost_of
@@ -37,7 +38,13 @@ from kstore.wire import LEVEL, pack, unpack
 
 DELETE_ROWS = 5
 """What it costs to delete a key: see `kcore.steps`."""
+READ_BYTES_MAX = 64 * 1024 * 1024
+"""The size of a transaction's reads after which its further ones are cut to nothing.
+
+Earlier releases read on. It is no less than `SESSIONS_BYTES_MAX`, so that all releases forget the same sessions.
+"""
 _NIL = b'\xc0'
+_UNREAD = RangeResult(0, 0, more=True, kvs=[], cut=True)
 _VALUE = int(Target.VALUE)
 _SWAP = (Target.MOD, Relation.EQUAL, Do.PUT.value, Do.RANGE.value)
 
@@ -233,13 +240,17 @@ def run(store: Store, steps: Sequence[Step], changes: Changes) -> list[bytes]:
 def _at_next_revision(store: Store, steps: Sequence[Step], changes: Changes) -> Steps[list[bytes]]:
     """Run a transaction's steps at the next revision. The store's revision advances only if something changed."""
     first = len(changes)
-    results = yield from _run(store, steps, store.revision + 1, changes, first)
+    results, _ = yield from _run(store, steps, changes, first, READ_BYTES_MAX)
     if len(changes) > first:
         store.revision += 1
     return results
 
 
-def _run(store: Store, steps: Sequence[Step], revision: int, changes: Changes, first: int) -> Steps[list[bytes]]:
+def _run(
+    store: Store, steps: Sequence[Step], changes: Changes, first: int, room: int
+) -> Steps[tuple[list[bytes], int]]:
+    """The packed result of each step, and what is left of the `room` for reads."""
+    revision = store.revision + 1
     results = []
     for op in steps:
         if isinstance(op, Put):
@@ -247,16 +258,15 @@ def _run(store: Store, steps: Sequence[Step], revision: int, changes: Changes, f
         elif isinstance(op, Delete):
             result = yield from _delete(store, op, revision, changes, first)
         elif isinstance(op, Branch):
-            inner = yield from _run(store, op.steps, revision, changes, first)
+            inner, room = yield from _run(store, op.steps, changes, first, room)
             result = b'\x93' + pack(store.revision + (len(changes) > first)) + pack(op.succeeded) + pack_array(inner)
-        elif len(changes) > first:
-            found = yield from store.reading(op, written=True)
-            result = found._replace(revision=revision).encode()
         else:
-            found = yield from store.reading(op)
-            result = found.encode()
+            written = len(changes) > first
+            found = (yield from store.reading(op, written=written)) if room >= 0 else _UNREAD
+            result = found._replace(revision=store.revision + written).encode()
+            room -= len(result)
         results.append(result)
-    return results
+    return results, room
 
 
 def compare_and_swap(store: Store, compares: Any, success: Any, failure: Any, level: int = LEVEL) -> Change | None:

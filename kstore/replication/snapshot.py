@@ -16,15 +16,19 @@ import zlib
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
+from typing import TypeVar
 
 import msgpack
 import structlog
 
 from kcore.env import Disk
+from kcore.env.disk import is_out_of_files
 from kstore.raft.errors import LogCorrupt
 from kstore.raft.messages import Message, MessageType, SnapshotMeta
 
 log = structlog.get_logger('kstore.snapshot')
+
+T = TypeVar('T')
 
 WINDOW = 4
 """The most chunks that are sent but not acknowledged. A receiver drops chunks that come out of order."""
@@ -36,17 +40,30 @@ ANSWER_S = 1.0
 """How long a sender waits for an acknowledgement before it asks which chunk is wanted."""
 TRIES = 30
 """The timeouts in a row after which a snapshot transfer is given up. The leader probes the follower again later."""
+OPEN_RETRY_S = 0.5
+"""The pause before a file is opened again, for which no descriptor was free."""
 _QUESTION = CHUNKS_MAX
 """The number of a chunk that only asks. No release stores it."""
 _CRC_BYTES = 4
 
 
 class SnapshotFiles:
-    """The snapshot directory of one member. All methods block."""
+    """The snapshot directory of one member. The plain methods block, and can be repeated."""
 
     def __init__(self, directory: Path, disk: Disk) -> None:
         self._directory = directory
         self.disk = disk
+
+    async def offload(self, call: Callable[..., T], *arguments: object) -> T:
+        """Run a method off the event loop, and wait for as long as no descriptor is free. Raises OSError."""
+        while True:
+            try:
+                return await self.disk.offload(call, *arguments)
+            except OSError as e:
+                if not is_out_of_files(e):
+                    raise
+                log.warning('snapshot waits for a free descriptor', err=str(e))
+            await asyncio.sleep(OPEN_RETRY_S)
 
     def clear(self) -> None:
         """Remove everything, the completed marker first."""
@@ -78,7 +95,7 @@ class SnapshotFiles:
     async def chunks(self, meta: SnapshotMeta, count: int) -> AsyncIterator[bytes]:
         """The stored chunks in order. Raises LogCorrupt when one is damaged."""
         for n in range(count):
-            yield await self.disk.offload(self._checked, self._chunk(meta.index, n))
+            yield await self.offload(self._checked, self._chunk(meta.index, n))
 
     def _checked(self, path: Path) -> bytes:
         try:
@@ -102,9 +119,8 @@ class Receiver:
     A newer transfer replaces an older one.
     """
 
-    def __init__(self, files: SnapshotFiles, disk: Disk) -> None:
+    def __init__(self, files: SnapshotFiles) -> None:
         self._files = files
-        self._disk = disk
         self._stream: tuple[int, int, SnapshotMeta] | None = None
         self._next = 0
         self._done = False
@@ -120,7 +136,7 @@ class Receiver:
     async def _store(self, meta: SnapshotMeta, call: Callable[..., None], *arguments: object) -> None:
         if self._waiting is None or self._waiting[0] != meta.index:
             self._waiting = meta.index, asyncio.get_running_loop().time()
-        await self._disk.offload(call, *arguments)
+        await self._files.offload(call, *arguments)
         self._waiting = None
 
     @property

@@ -47,7 +47,7 @@ class Traffic:
         self._wake = wake
         self._group: asyncio.TaskGroup | None = None
         self._senders: dict[int, Sender] = {}
-        self._receiver = Receiver(files, files.disk)
+        self._receiver = Receiver(files)
         self._chunks: asyncio.Queue[Message] = asyncio.Queue(CHUNKS_WAITING_MAX)
         self.installing = False
         """The core has accepted a snapshot that is not in the log yet. Its files must stay."""
@@ -152,13 +152,13 @@ class Traffic:
         """Replace the state machine's contents with the snapshot that the core has accepted."""
         self._wake()
         await self._applier.drained()
-        complete = await self._files.disk.offload(self._files.completed)
+        complete = await self._files.offload(self._files.completed)
         if complete is None or complete[0] != meta:
             raise LogCorrupt(f'snapshot {meta.index} was announced, but its files are not there')
         await install_snapshot(self._fsm, self._files, *complete)
 
     async def discard_received(self) -> None:
         """Delete the snapshot's files and accept a new stream."""
-        await self._files.disk.offload(self._files.clear)
+        await self._files.offload(self._files.clear)
         self._receiver.reset()
         self.installing = False

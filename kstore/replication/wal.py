@@ -47,7 +47,7 @@ import msgpack
 import structlog
 
 from kcore.env import AppendFile, Disk, is_full
-from kcore.env.disk import ANY_SIZE
+from kcore.env.disk import ANY_SIZE, is_out_of_files
 from kstore.raft.errors import LogCorrupt
 from kstore.raft.messages import NO_ONE, ConfState, Entry, HardState, SnapshotMeta, data_bytes, entries_from_wire
 from kstore.wire import pack
@@ -300,7 +300,10 @@ class Wal:
             self._reserve_next(batch)
 
     def _reserve_next(self, batch: Batch) -> None:
-        """Make room for the next segment in time, and begin it when this one is full; a full disk puts both off."""
+        """Make room for the next segment in time, and begin it when this one is full.
+
+        A full disk puts both off, and so does a lack of descriptors. The present segment then goes on growing.
+        """
         file = self._file
         number = self._number + 1
         assert file is not None
@@ -316,9 +319,9 @@ class Wal:
                 self._closed.append(last)
             self.crowded = False
         except OSError as e:
-            if not is_full(e):
+            if not (is_full(e) or is_out_of_files(e)):
                 raise
-            self.crowded = True
+            self.crowded = is_full(e)
             if self._spare is not None:
                 self._spare.close()
                 self._spare = None

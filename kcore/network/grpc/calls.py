@@ -147,7 +147,7 @@ class Call(ABC):
         """How the call ended, once it is closed."""
         self.endings: defaultdict[Code, int] | None = None
         """Counts the call under its `code` when it closes."""
-        self._client = client
+        self.client = client
         self._exchange = exchange
         self._buffer = bytearray()
         self._buffered = self._held = 0
@@ -162,12 +162,12 @@ class Call(ABC):
     @property
     def peer_certificate(self) -> dict[str, Any] | None:
         """The client's verified certificate, as `ssl` decodes it."""
-        return self._client.certificate
+        return self.client.certificate
 
     @property
     def writable(self) -> bool:
         """Whether the client keeps reading. `send` never waits, so a handler must stop while this is false."""
-        return self._held < CALL_UNSENT_MAX and not (self.is_closed or self._client.unsent.is_spent)
+        return self._held < CALL_UNSENT_MAX and not (self.is_closed or self.client.unsent.is_spent)
 
     def send(self, message: bytes) -> None:
         if not self.is_closed:
@@ -212,7 +212,7 @@ class Call(ABC):
 
     def when_draining(self, callback: Callable[[], object]) -> None:
         """Set the callback for when the connection takes no further calls. An endless call must then end itself."""
-        client = self._client
+        client = self.client
         if client.is_draining:
             self.run(callback)
         else:
@@ -242,7 +242,7 @@ class Call(ABC):
         try:  # as in `run`, whose call would cost each request
             if b'grpc-timeout' in self.metadata:
                 self._set_deadline(self.metadata[b'grpc-timeout'])
-            self._client.server.serve(path, self)
+            self.client.server.serve(path, self)
         except Exception as e:
             self.end(e)
         if self._exchange.is_received:
@@ -250,7 +250,7 @@ class Call(ABC):
 
     def on_data(self, data: bytes) -> None:
         if not self.is_closed:
-            self._client.server.bytes_received += len(data)
+            self.client.server.bytes_received += len(data)
             self._buffer += data
             self.run(self._read)
 
@@ -268,7 +268,7 @@ class Call(ABC):
         while self._writers and self.writable:
             self.run(self._writers.popleft())
         if self._writers and self._held < CALL_UNSENT_MAX:
-            self._client.waiting[self] = None
+            self.client.waiting[self] = None
 
     # — for subclasses —
 
@@ -296,7 +296,7 @@ class Call(ABC):
         found = _TIMEOUT(timeout)
         if not found:
             raise GrpcError(Code.INTERNAL, 'malformed grpc-timeout')
-        timer = self._client.loop.call_later(int(found[1]) * _UNITS[found[2]] + GRACE_S, self._expire)
+        timer = self.client.loop.call_later(int(found[1]) * _UNITS[found[2]] + GRACE_S, self._expire)
         self.when_closed(timer.cancel)
 
     def _expire(self) -> None:
@@ -304,7 +304,7 @@ class Call(ABC):
 
     def _write(self, *parts: bytes) -> None:
         exchange = self._exchange
-        client = self._client
+        client = self.client
         size = 0
         for part in parts:
             exchange.send(part)
@@ -327,8 +327,8 @@ class Call(ABC):
                 self.when_writable(lambda: self._throttle(on=False))
         self._check_size()
         self._count_buffer()
-        if self._buffer and self._client.received.is_spent:
-            raise self._client.server.busy()
+        if self._buffer and self.client.received.is_spent:
+            raise self.client.server.busy()
 
     def _read_end(self) -> None:
         if self._buffer or not self.streams_requests:
@@ -340,7 +340,7 @@ class Call(ABC):
             self.on_half_close()
 
     def _count_buffer(self) -> None:
-        self._client.received.add(len(self._buffer) - self._buffered)
+        self.client.received.add(len(self._buffer) - self._buffered)
         self._buffered = len(self._buffer)
 
     def _throttle(self, *, on: bool) -> None:
@@ -350,19 +350,19 @@ class Call(ABC):
     def _on_drained(self) -> None:
         self._release()
         if self.is_closed:
-            self._client.loop.call_soon(self._exchange.reset)  # if the client is still sending
+            self.client.loop.call_soon(self._exchange.reset)  # if the client is still sending
         elif self._writers:
-            self._client.loop.call_soon(self.wake)
+            self.client.loop.call_soon(self.wake)
 
     def _release(self) -> None:
-        client = self._client
+        client = self.client
         client.unsent.add(-self._held)
         if self._held and client.waiting:
             client.loop.call_soon(client.wake)
         self._held = 0
 
     def _explain(self, error: Exception) -> GrpcError:
-        status = self._client.server.explain(error)
+        status = self.client.server.explain(error)
         if status is None:
             log.error('a call crashed', exc_info=error)
         return status or GrpcError(Code.INTERNAL, 'the server has a bug; its log has the details')
@@ -377,7 +377,7 @@ class Call(ABC):
             self._count_buffer()
         if self._writers:
             self._writers = None
-            self._client.waiting.pop(self, None)
+            self.client.waiting.pop(self, None)
         if self.endings is not None:
             self.endings[self.code] += 1
         if self._closers:

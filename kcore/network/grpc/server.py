@@ -142,7 +142,7 @@ class GrpcCall(Call):
             super().reply(message)
             return
         stream.respond(_HEADERS, prefixed(message), _OK)
-        self._client.server.bytes_sent += size
+        self.client.server.bytes_sent += size
         self.code = _CODE_OK
         self._close()
 
@@ -168,7 +168,7 @@ class GrpcCall(Call):
         return self._decompressed(message) if is_compressed else message
 
     def _decompressed(self, message: bytes) -> bytes:
-        most = self._client.server.message_bytes_max
+        most = self.client.server.message_bytes_max
         reader = zlib.decompressobj(_GZIP)
         try:
             plain = reader.decompress(message, most + 1)
@@ -184,7 +184,7 @@ class GrpcCall(Call):
     def _next_size(self) -> int:
         size: int
         is_compressed, size = PREFIX.unpack_from(self._buffer)
-        self._client.server.check_size(size)
+        self.client.server.check_size(size)
         if is_compressed and self.metadata.get(b'grpc-encoding') != b'gzip':
             name = self.metadata.get(b'grpc-encoding', b'')[:100].decode(errors='replace')
             raise GrpcError(Code.UNIMPLEMENTED, f'grpc: Decompressor is not installed for grpc-encoding "{name}"')

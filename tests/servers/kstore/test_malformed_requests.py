@@ -80,7 +80,7 @@ def malformed_variants(request: list) -> Iterator[list]:
             yield [*request[:at], value, *request[at + 1 :]]
 
 
-def raise_type_error(*_: object) -> None:
+def raise_type_error(*_: object, **__: object) -> None:
     raise TypeError('a planted bug')
 
 
@@ -95,9 +95,9 @@ async def test_each_operation_has_a_handler_and_each_one_for_the_leader_is_serve
     for_leader = set()
     submit = Router.submit
 
-    def note_and_submit(router, op, *arguments):
+    def note_and_submit(router, op, *arguments, **options):
         for_leader.add(Op(op))
-        submit(router, op, *arguments)
+        submit(router, op, *arguments, **options)
 
     store = await stores(1)
     await (await store.client()).put(b'/ready', b'')

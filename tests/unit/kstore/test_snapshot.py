@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import errno
+import itertools
 import random
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -29,13 +31,34 @@ def chunk(n: int, data: bytes, *, last: bool = False, meta: SnapshotMeta = META,
 def receiver() -> tuple[Receiver, SnapshotFiles, SimDisk]:
     disk = SimDisk(random.Random(1))
     files = SnapshotFiles(DIRECTORY, disk)
-    return Receiver(files, disk), files, disk
+    return Receiver(files), files, disk
 
 
 async def stored(files: SnapshotFiles) -> bytes:
     complete = files.completed()
     assert complete is not None
     return b''.join([c async for c in files.chunks(*complete)])
+
+
+def test_a_snapshot_waits_for_a_free_descriptor(monkeypatch: pytest.MonkeyPatch) -> None:
+    take, files, disk = receiver()
+    calls = itertools.count()
+
+    def failing_at_times(real):
+        def call(*arguments):
+            if next(calls) % 3 == 0:
+                raise OSError(errno.EMFILE, 'Too many open files')
+            return real(*arguments)
+
+        return call
+
+    monkeypatch.setattr(disk, 'replace', failing_at_times(disk.replace))
+
+    async def main() -> None:
+        assert [(await take.take(chunk(n, b'ab', last=n == 2)))[1] for n in range(3)] == [False, False, True]
+        assert await stored(files) == b'ababab'
+
+    World(1).run(main())
 
 
 def test_chunks_that_come_twice_late_or_out_of_order_make_one_snapshot() -> None:
@@ -191,7 +214,7 @@ class Transfer:
             self.wire.get_nowait()
         if self.restarts:
             self.disk.crash()
-            self.receiver = Receiver(self.files, self.disk)
+            self.receiver = Receiver(self.files)
 
 
 @pytest.mark.parametrize(('restarts', 'attempts_max'), [(False, 1), (True, 2)], ids=['link', 'receiver'])

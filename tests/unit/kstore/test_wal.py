@@ -442,6 +442,24 @@ def test_a_full_disk_is_reported_while_half_a_segment_is_left() -> None:
     assert reopened(disk).entries == entries(1, i)
 
 
+def test_a_segment_grows_while_the_next_cannot_be_opened(monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise OSError(errno.EMFILE, 'Too many open files')
+
+    wal, disk = small(1 << 20)
+    with monkeypatch.context() as patch:
+        patch.setattr(disk, 'open_append', refuse)
+        for i in range(1, 101):
+            wal.append(STATE, entries(i, i))
+            wal.flush()
+    assert (disk.listdir(Path('/wal')), wal.crowded) == (['0000000000000001.wal'], False)
+    wal.append(STATE, entries(101, 101))
+    wal.flush()
+    assert len(disk.listdir(Path('/wal'))) == 2
+    wal.close()
+    assert reopened(disk).entries == entries(1, 101)
+
+
 def test_a_failed_sync_is_not_taken_for_a_full_disk() -> None:
     wal, disk = small(1 << 20)
     disk.sync_error = OSError(errno.EIO, 'bad disk')

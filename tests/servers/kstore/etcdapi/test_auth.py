@@ -236,6 +236,7 @@ async def test_the_hash_of_a_member_covers_its_accounts_and_the_hash_of_its_keys
 async def test_requests_are_served_while_a_password_is_checked_and_a_flood_of_logins_is_refused(
     stores: Stores, monkeypatch: pytest.MonkeyPatch
 ):
+    monkeypatch.setattr(passwords, 'WAITING_MAX', 1)
     store = await stores(1, bcrypt_cost=4)
     client = await store.etcd(1)
     await enable(client)
@@ -248,12 +249,13 @@ async def test_requests_are_served_while_a_password_is_checked_and_a_flood_of_lo
     entered = threading.Event()
     go_on = threading.Event()
     monkeypatch.setattr(bcrypt, 'checkpw', lambda *_: entered.set() or go_on.wait(60))
-    monkeypatch.setattr(passwords, 'WAITING_MAX', 1)
     first = asyncio.create_task(login(client))
     await until(entered.is_set)
     await client.call('KV/Put', key=b'a')
     with pytest.raises(GrpcError, match='too many requests'):
         await login(client)
+    monkeypatch.setattr(bcrypt, 'checkpw', lambda *_: True)
+    await login(await store.etcd(1))
     assert not first.done()
     go_on.set()
     await first

@@ -8,7 +8,7 @@ import pytest
 
 from kcore.network.grpc import client
 from kcore.network.grpc.status import GrpcError
-from kstore.mvcc.reading import LONG_READS_MAX
+from kstore.member.sharing import LONG_READS_MAX
 from tests.support.kstore.etcdapi.simulated import simulated
 
 

@@ -50,7 +50,7 @@ class Simulated(StoreWorld):
                 self.world.net.cut(machine.host.name, other.host.name)
 
 
-async def _without_a_thread(_: Passwords, function: Callable[..., Any], *arguments: Any) -> Any:
+async def _without_a_thread(_: Passwords, _client: object, function: Callable[..., Any], *arguments: Any) -> Any:
     """Hash a password in the event loop, because virtual time does not wait for a thread."""
     return function(*arguments)
 
