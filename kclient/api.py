@@ -107,8 +107,13 @@ class Client:
         view._deadline_s = deadline_s
         return view
 
-    def lane(self, name: str, at_once: int | Turns = REQUESTS_AT_ONCE) -> Client:
-        """A view with its own limit on concurrent requests. It shares connections only with views of the same name."""
+    def lane(self, name: str, at_once: int | Turns = REQUESTS_AT_ONCE, *, connections: int | None = None) -> Client:
+        """A view with its own limit on concurrent requests. It shares connections only with views of the same name.
+
+        `connections` replaces their usual limit, if no such view has sent a request yet.
+        """
+        if connections is not None:
+            self._transport.connections_max[name] = connections
         view = copy.copy(self)
         view._lane = name
         view._turns = Turns(at_once, PATIENCE_S) if isinstance(at_once, int) else at_once

@@ -112,6 +112,8 @@ class HttpTransport:
         """Held while credentials are fetched, so that concurrent requests share one run of an exec plugin."""
         self._failed_at = -math.inf
         """When they last could not be fetched."""
+        self.connections_max: dict[str, int] = {}
+        """The pools with another limit than CONNECTIONS_MAX."""
         self._sessions: dict[str, aiohttp.ClientSession] = {}
         self._routes: dict[tuple[str, str], ServerRoute] = {}
         """The prepared route for requests, by connection pool and server."""
@@ -165,7 +167,9 @@ class HttpTransport:
         if not self._sessions:
             self._tls = self.config.ssl_context()
         if lane not in self._sessions:  # made late: needs a running loop, and must not be shared over a fork
-            limit, opening = (0, 0) if lane == WATCHES else (CONNECTIONS_MAX, OPENING_MAX)
+            limit, opening = (
+                (0, 0) if lane == WATCHES else (self.connections_max.get(lane, CONNECTIONS_MAX), OPENING_MAX)
+            )
             self._sessions[lane] = http.session(
                 self._env, connections=limit, opening=opening, idle_s=IDLE_S, headers=self._headers
             )

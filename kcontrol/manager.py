@@ -26,7 +26,7 @@ from kcontrol.health import serve_health
 from kcontrol.ingress import Proxies
 from kcontrol.metrics import Metrics
 from kcontrol.runner import Runner, served_only
-from kcontrol.scheduler.cycle import CONCURRENT_WRITES_MAX, run_scheduler
+from kcontrol.scheduler.cycle import CONCURRENT_WRITES_MAX, HANGING_WRITES_MAX, run_scheduler
 from kcontrol.scheduler.framework import Policy
 from kcontrol.scheduler.plugins import DEFAULT_POLICY
 from kcore.ages import ClockMark
@@ -161,7 +161,7 @@ class Manager:
 
     async def lead_scheduler(self, client: Client) -> None:
         elector = self._elector(client, SCHEDULER_LEASE)
-        guarded = client.guarded(elector.check).lane('scheduler', CONCURRENT_WRITES_MAX)
+        guarded = client.guarded(elector.check).lane('scheduler', CONCURRENT_WRITES_MAX, connections=HANGING_WRITES_MAX)
 
         async def lead() -> None:
             await run_scheduler(

@@ -44,6 +44,7 @@ from kcore.contracts.causes import Cause, object_reference
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import outer_collection
 from kcore.contracts.pace import AGGREGATED_ROLE, AUTOSCALER, JOB, KUBERNETES_PACE, QUOTA, RETRY
+from kcore.crew import Crew
 from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, Resource
 from kcore.meta.objects import Obj, key_of, spec_of, status_of
@@ -56,6 +57,10 @@ log = structlog.get_logger('kcontrol')
 MANAGER = 'kube-controller-manager'
 REQUESTS_AT_ONCE = 64
 """The most concurrent requests of each controller, so that a burst of pods delays no other controller."""
+WORKERS_MAX = 128
+"""A controller with several workers gets up to this many while all of them hang, except at Kubernetes' pace."""
+CONNECTIONS_MAX = 1_000
+"""The most connections of all controllers. Only requests that hang take more than REQUESTS_AT_ONCE of a controller."""
 _VOLUMES = PERSISTENTVOLUMES, PERSISTENTVOLUMECLAIMS
 RECHECK_MIN_S = 0.05
 """The shortest delay before a reconcile is repeated at its own request, so that it cannot starve the event loop."""
@@ -88,7 +93,10 @@ class Runner:
         controllers: Iterable[Controller | Loop],
         *,
         metrics: Metrics | None = None,
+        adds_workers: bool = True,
     ) -> None:
+        """adds_workers: whether a controller may get more workers than it declares, up to WORKERS_MAX."""
+        self._adds_workers = adds_workers and config.pace != KUBERNETES_PACE
         self._env = env
         self.metrics = metrics if metrics is not None else Metrics()
         self._informers = InformerSet(client, transform=_slim)
@@ -107,7 +115,7 @@ class Runner:
             client.progress.track(f'{declared.name} controller', queue.has_work)
             limit = Throttle(declared.name, REQUESTS_AT_ONCE) if config.pace == KUBERNETES_PACE else REQUESTS_AT_ONCE
             ctx = Ctx(
-                client.lane('controllers', limit),
+                client.lane('controllers', limit, connections=CONNECTIONS_MAX),
                 env,
                 self._informers,
                 recorder,
@@ -188,10 +196,15 @@ class Runner:
         """Start a controller's workers at its first key. In a test's cluster, most controllers never get one."""
         await _optional_synced(declared, ctx)
         await ctx.queue.filled()
-        for number in range(declared.workers):
-            start_essential(group, f'{declared.name} worker {number}', self._work(declared, ctx, triggers))
 
-    async def _work(self, declared: Controller, ctx: Ctx, triggers: Triggers) -> NoReturn:
+        def start_worker(number: int) -> None:
+            start_essential(group, f'{declared.name} worker {number}', self._work(declared, ctx, triggers, crew))
+
+        is_fixed = declared.workers == 1 or not self._adds_workers  # a single worker may need no locks
+        crew = Crew(start_worker, declared.workers if is_fixed else WORKERS_MAX)
+        crew.grow_to(declared.workers)
+
+    async def _work(self, declared: Controller, ctx: Ctx, triggers: Triggers, crew: Crew) -> NoReturn:
         pacer = Pacer()
         while True:
             key = await ctx.queue.get()
@@ -205,7 +218,7 @@ class Runner:
                 trigger=trigger.version if trigger else '',
             )
             try:
-                with bound_contextvars(controller=declared.name, object=key), caused_by(cause):
+                with crew, bound_contextvars(controller=declared.name, object=key), caused_by(cause):
                     outcome = await work_once(declared, ctx, key)
                 if trigger and outcome in {'behind', 'conflict', 'error'}:
                     triggers.put_back(key, trigger)
@@ -216,7 +229,7 @@ class Runner:
             del trigger, cause  # an idle worker keeps nothing of its last object
             self.metrics.reconciled(declared.name, outcome, self._env.clock.monotonic() - began)
             if len(ctx.queue) > BACKLOG:
-                await pacer.spend(RECONCILE_ROWS * declared.workers)
+                await pacer.spend(RECONCILE_ROWS * crew.size)
 
 
 def _declare_caches(ctx: Ctx, declared: Controller) -> None:

@@ -22,4 +22,4 @@ __all__ = [
 
 async def run_controllers(client: _Client, *controllers: Controller | Loop) -> None:
     """Run the controllers until the task is cancelled. They share their informers, and no leader is elected."""
-    await Runner(client, client.env, ControlConfig.model_construct(), controllers).run()
+    await Runner(client, client.env, ControlConfig.model_construct(), controllers, adds_workers=False).run()

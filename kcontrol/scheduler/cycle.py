@@ -48,6 +48,7 @@ from kcontrol.scheduler.reserver import Refused, Reserver
 from kcontrol.volumes import SELECTED_NODE, reservation_patch
 from kcore.backoff import Backoff
 from kcore.contracts import catchup
+from kcore.crew import Crew
 from kcore.env import Env
 from kcore.meta.devices import DEVICECLASSES, DEVICETAINTRULES, RESOURCECLAIMS, RESOURCESLICES
 from kcore.meta.gvk import (
@@ -77,6 +78,8 @@ OPTIONAL = frozenset(
 
 CONCURRENT_WRITES_MAX = 64
 """The most bindings and failure reports that are written at once. The store commits concurrent writes together."""
+HANGING_WRITES_MAX = 512
+"""The same, while all of them hang, as at a webhook."""
 EVENTS_WAITING_MAX = 20_000
 """The most Events that wait to be sent while bindings take precedence. Further ones are dropped."""
 INSTANCE_MAX = 128
@@ -240,7 +243,11 @@ class Scheduler:
     async def _decide_all(self, group: asyncio.TaskGroup) -> NoReturn:
         now = self._env.clock.monotonic
         turn_ends = 0.0
-        writers = 0
+
+        def start_writer(number: int) -> None:
+            start_essential(group, f'scheduler writer {number + 1}', self._write_all(group, writers))
+
+        writers = Crew(start_writer, HANGING_WRITES_MAX)
         while True:
             if now() >= turn_ends:
                 await asyncio.sleep(0)
@@ -253,9 +260,7 @@ class Scheduler:
             else:
                 self._count(decision, now() - began)
                 self._unwritten += 1
-                if writers < min(self._unwritten, CONCURRENT_WRITES_MAX):  # a small cluster never needs them all
-                    writers += 1
-                    start_essential(group, f'scheduler writer {writers}', self._write_all(group))
+                writers.grow_to(min(self._unwritten, CONCURRENT_WRITES_MAX))  # a small cluster never needs them all
                 await self._writes.put(decision)
 
     def _count(self, decision: Decision, seconds: float) -> None:
@@ -285,19 +290,20 @@ class Scheduler:
             async with asyncio.timeout(self.core.idle_s()):
                 await self._work.wait()
 
-    async def _write_all(self, group: asyncio.TaskGroup) -> NoReturn:
+    async def _write_all(self, group: asyncio.TaskGroup, writers: Crew) -> NoReturn:
         while True:
             decision = await self._writes.get()
-            match decision:
-                case Bind(pod=pod, uses=uses) if uses:  # this can take minutes, so it occupies no writer
-                    self._unwritten += 1
-                    start(group, 'scheduler claims', self._bind_with_devices(pod, uses))
-                case Bind(pod=pod):
-                    await self._bind(pod)
-                case BindVolumes():
-                    await self._bind_volumes(decision)
-                case Failure():
-                    await self._reporter.report(decision)
+            with writers:
+                match decision:
+                    case Bind(pod=pod, uses=uses) if uses:  # this can take minutes, so it occupies no writer
+                        self._unwritten += 1
+                        start(group, 'scheduler claims', self._bind_with_devices(pod, uses))
+                    case Bind(pod=pod):
+                        await self._bind(pod)
+                    case BindVolumes():
+                        await self._bind_volumes(decision)
+                    case Failure():
+                        await self._reporter.report(decision)
             self._unwritten -= 1
 
     async def _bind_with_devices(self, pod: PodInfo, uses: Sequence[Use]) -> None:

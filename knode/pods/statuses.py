@@ -15,6 +15,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, NoReturn
 
 import structlog
@@ -23,6 +24,7 @@ from kclient.api import Client
 from kclient.errors import ApiError, ClientError, Conflict, NotFound
 from kclient.events import EventRecorder
 from kclient.queue import WorkQueue
+from kcore.crew import Crew
 from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, deleting, is_pod_finished, key_of, status_of, uid_of
@@ -35,7 +37,8 @@ log = structlog.get_logger('knode.statuses')
 SETTLE_S = 0.05
 """How long a starting pod's status is held back. The next status usually replaces it, which saves a write."""
 SENDERS = 8
-"""The most status requests that are in flight at once."""
+"""The status requests that are in flight at once, unless they hang."""
+SENDERS_MAX = 64
 REFUSED_PAUSE_S = 30.0
 ADDRESSES = ('podIPs', 'hostIPs')
 """The address lists of a pod's status, which a strategic patch would merge instead of replacing them."""
@@ -137,15 +140,20 @@ class StatusQueue:
 
     async def run(self) -> NoReturn:
         async with asyncio.TaskGroup() as group:
-            for n in range(SENDERS):
-                start_restarting(group, f'status sender {n}', self._send_all, self._env)
+
+            def start_sender(number: int) -> None:
+                start_restarting(group, f'status sender {number}', partial(self._send_all, crew), self._env)
+
+            crew = Crew(start_sender, SENDERS_MAX)
+            crew.grow_to(SENDERS)
         raise AssertionError('senders never end')
 
-    async def _send_all(self) -> NoReturn:
+    async def _send_all(self, crew: Crew) -> NoReturn:
         while True:
             uid = await self._queue.get()
             try:
-                await self._send(uid)
+                with crew:
+                    await self._send(uid)
             except ClientError as e:
                 log.info('status not sent', uid=uid, err=f'{type(e).__name__}: {e}')
                 self._queue.add_rate_limited(uid)

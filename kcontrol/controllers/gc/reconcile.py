@@ -23,6 +23,7 @@ from kcontrol.controllers.gc.orphans import Orphans
 from kcontrol.figures import GC_SYNC_ERRORS
 from kcore import routine
 from kcore.contracts.pace import KUBERNETES_PACE, NEW_KIND
+from kcore.crew import Crew
 from kcore.meta.gvk import CRDS, Resource
 from kcore.meta.objects import Obj, uid_of
 from kcore.pacing import Pacer, run_in_slices
@@ -32,6 +33,8 @@ from kcore.tasks import start_essential, start_restarting
 log = structlog.get_logger('kcontrol.gc')
 
 WORKERS = 10
+WORKERS_MAX = 128
+"""The most workers, while all of them hang."""
 SYNC_S = 30.0
 ABSENT_CHARS_MAX = 1024
 """The longest reference to an absent owner that is remembered. Its fields may hold any text."""
@@ -77,8 +80,12 @@ class Collector:
             await self._listed()
             start_restarting(group, 'gc discovery', self._keep_in_sync, self._c.env)
             await self.queue.filled()  # many test clusters never need the workers
-            for number in range(WORKERS):
-                start_essential(group, f'gc worker {number}', self._work())
+
+            def start_worker(number: int) -> None:
+                start_essential(group, f'gc worker {number}', self._work(crew))
+
+            crew = Crew(start_worker, WORKERS_MAX)
+            crew.grow_to(WORKERS)
         raise AssertionError('unreachable: the workers never end')
 
     async def sync(self) -> None:
@@ -147,14 +154,15 @@ class Collector:
         for uid in sorted(uids):
             self.queue.add(uid)
 
-    async def _work(self) -> NoReturn:
+    async def _work(self, crew: Crew) -> NoReturn:
         pacer = Pacer()
         while True:
             if len(self.queue) > WORKERS:
-                await pacer.spend(OBJECT_ROWS * WORKERS)
+                await pacer.spend(OBJECT_ROWS * crew.size)
             uid = await self.queue.get()
             try:
-                await self.process(uid)
+                with crew:
+                    await self.process(uid)
                 self.queue.forget(uid)
             except (NotFound, Conflict, Invalid):
                 self.queue.add_rate_limited(uid, shared=False)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
+import pytest
+
 from kclient.causes import CURRENT
 from kcontrol.config import ControlConfig
 from kcontrol.controller import Controller, Result
@@ -50,3 +52,26 @@ async def test_a_repeated_pass_keeps_its_trigger_until_any_new_change_replaces_i
     second = await plane.admin.patch(NAMESPACES, 'default', {'metadata': {'labels': {'new': 'yes'}}})
     await asyncio.sleep(1)
     assert versions == [one['metadata']['resourceVersion'] for one in (first, first, second)]
+
+
+@pytest.mark.parametrize(
+    ('workers', 'settings', 'adds_workers', 'begun'),
+    [(2, {}, True, 8), (1, {}, True, 1), (2, {'pace': 'kubernetes'}, True, 2), (2, {}, False, 2)],
+)
+async def test_keys_that_hang_delay_no_others_up_to_a_limit(
+    plane, tmp_path, monkeypatch, *, workers, settings, adds_workers, begun
+):
+    keys = []
+
+    async def hang(c, key):
+        keys.append(key)
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr('kcontrol.runner.WORKERS_MAX', 8)
+    for number in range(10):
+        await plane.admin.create(NAMESPACES, {'metadata': {'name': f'n{number}'}})
+    config = ControlConfig(kubeconfig=tmp_path, identity='test', **settings)
+    hanging = [Controller('hanging', NAMESPACES, hang, workers=workers)]
+    plane.start(Runner(plane.admin, plane.env, config, hanging, adds_workers=adds_workers).run())
+    await asyncio.sleep(10)
+    assert len(keys) == begun

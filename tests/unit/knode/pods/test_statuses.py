@@ -174,3 +174,19 @@ async def test_the_end_of_a_pod_is_reported_in_the_steps_of_a_kubelet(*, reason,
     await report(statuses, STATUS | {'containerStatuses': before})
     await report(statuses, STATUS | {'phase': 'Failed', 'reason': reason, 'containerStatuses': final})
     assert [(patch['phase'], patch['containerStatuses']) for patch in api.patches[1:]] == [*interim, ('Failed', final)]
+
+
+async def test_statuses_that_hang_delay_no_other_pods_status(monkeypatch):
+    class Hanging(Api):
+        async def patch(self, resource, name, *more, **named):
+            if name != 'p':
+                await asyncio.Event().wait()
+            return await super().patch(resource, name, *more, **named)
+
+    monkeypatch.setattr('kcore.crew.STALL_S', 0)
+    api = Hanging()
+    statuses = StatusQueue(api, Env.real(seed=1), KubeletMetrics())
+    for name in 'abcdefghij':
+        statuses.push(pod(1) | {'metadata': pod(1)['metadata'] | {'name': name, 'uid': name}}, STATUS, finished=False)
+    await report(statuses)
+    assert len(api.patches) == 1
