@@ -20,12 +20,15 @@ UNLIMITED_SEATS = 1_000_000
 SYSTEM_USERS = ('system:kube-controller-manager', 'system:kube-scheduler', 'system:apiserver')
 
 
+def is_system(user: User) -> bool:
+    return user.name in SYSTEM_USERS or NODES_GROUP in user.groups
+
+
 def exempt(info: RequestInfo, user: User) -> bool:
     """Whether the request passes however busy the server is."""
     if not info.is_resource:
         return info.path.startswith(EXEMPT_PATHS)
-    system = user.name in SYSTEM_USERS or NODES_GROUP in user.groups
-    if system and (info.plural in EXEMPT_RESOURCES or (info.plural, info.subresource) == ('nodes', 'status')):
+    if (info.plural in EXEMPT_RESOURCES or (info.plural, info.subresource) == ('nodes', 'status')) and is_system(user):
         return True
     return MASTERS_GROUP in user.groups and user.name in SYSTEM_USERS
 

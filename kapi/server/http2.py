@@ -16,6 +16,7 @@ from aiohttp import web
 from kapi.flow.turns import FlowReadLimiter
 from kapi.server.connection import Connection, Serve
 from kcore import tasks
+from kcore.env.accepting import shed_when_idle
 from kcore.network.http2.fields import Head
 from kcore.network.http2.frames import Code, StreamViolation
 from kcore.network.http2.server import ServerConnection
@@ -60,6 +61,7 @@ class Http2Connection(ServerConnection):
         self.idle_since = self._loop.time()
         self._peer = transport.get_extra_info('peername')
         self._is_lost = False
+        self.is_in_reserve = shed_when_idle(transport, lambda: self.handlers)
         shared.connections[self] = None
 
     def may_read(self) -> bool:

@@ -18,7 +18,15 @@ import structlog
 
 from kapi import requestinfo, waits
 from kapi.authn.user import MASTERS_GROUP
-from kapi.errors import ApiError, BadRequest, DeadlineExceeded, Unauthorized, UnknownPath, has_own_status
+from kapi.errors import (
+    ApiError,
+    BadRequest,
+    DeadlineExceeded,
+    TooManyRequests,
+    Unauthorized,
+    UnknownPath,
+    has_own_status,
+)
 from kapi.flow import inflight, work
 from kapi.flow.levels import FlowControlRefusal
 from kapi.registry.catalog import key_prefix
@@ -31,6 +39,7 @@ from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
 from kapi.server.http2 import UNCLASSIFIED_FLOW, connection_of, when_abandoned
 from kapi.server.respond import choose_form, error_reply, error_text, not_found_text, write_response
+from kcore.env.openfiles import SHORTAGE
 from kcore.loop_delay import serves_requests
 from kcore.meta.times import parse_duration
 from kcore.network.deadlines import Deadline
@@ -142,9 +151,17 @@ def negotiate(ctx: Context) -> None:
 
 
 def hold_place(ctx: Context) -> None:
-    """Take a place for a stream that another server feeds. Raises TooManyRequests."""
+    """Take a place for a stream that another server feeds. Raises TooManyRequests.
+
+    Only the cluster's own components may keep a connection in the reserve of descriptors, as a watch would.
+    """
     info = ctx.info
-    if not info.long_running or ctx.remote is not None:  # a request to an aggregated API takes its own
+    if not info.long_running:
+        return
+    connection = connection_of(ctx.raw)
+    if connection and connection.is_in_reserve and not inflight.is_system(ctx.user):
+        raise TooManyRequests(f'the API server {SHORTAGE}')
+    if ctx.remote is not None:  # a request to an aggregated API takes its own
         return
     if info.subresource in requestinfo.LONG_SUBRESOURCES or info.path == requestinfo.LOG_TAIL:
         stack = ExitStack()

@@ -13,7 +13,7 @@ import ssl
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from kcore.env.openfiles import may_accept
+from kcore.env.openfiles import client_descriptors, may_accept, may_serve_client
 from kcore.env.readiness import READABLE, watch_readable
 
 ACCEPTS_MAX = 64
@@ -22,6 +22,33 @@ RETRY_S = 0.2
 """Accepting pauses this long when the process has run out of descriptors or memory."""
 CLIENT_LEFT = frozenset({errno.ECONNABORTED, errno.EPROTO, errno.ECONNRESET})
 """Errors of `accept` that mean the client has left. Any other is the server's own."""
+RESERVE_S = 2.0
+"""How long a connection in the reserve may take for its TLS handshake, and how often it is checked for idleness."""
+HANDSHAKE_S = 60.0
+"""The time for other handshakes, as on asyncio's own servers."""
+
+
+def handshake_limit_s(connection: socket.socket, usual_s: float) -> float:
+    return usual_s if connection.fileno() < client_descriptors() else RESERVE_S
+
+
+def shed_when_idle(transport: asyncio.Transport, is_busy: Callable[[], object]) -> bool:
+    """If a new connection lies in the reserve, end it as soon as it is found idle. Returns whether it lies there.
+
+    So clients that only hold connections leave room for probes and peers.
+    """
+    if may_serve_client(transport):
+        return False
+    loop = asyncio.get_running_loop()
+
+    def check() -> None:
+        if not transport.is_closing() and (is_busy() or transport.get_write_buffer_size()):
+            loop.call_later(RESERVE_S, check)
+        else:
+            transport.abort()
+
+    loop.call_later(RESERVE_S, check)
+    return True
 
 
 class RealServer:
@@ -69,5 +96,8 @@ class RealServer:
 
     async def _start(self, connection: socket.socket) -> None:
         self._arrived.discard(connection)
+        limit_s = handshake_limit_s(connection, HANDSHAKE_S) if self._tls else None
         with contextlib.suppress(OSError):  # the client has left or failed the handshake; the transport has closed
-            await self._loop.connect_accepted_socket(self._factory, connection, ssl=self._tls)
+            await self._loop.connect_accepted_socket(
+                self._factory, connection, ssl=self._tls, ssl_handshake_timeout=limit_s
+            )

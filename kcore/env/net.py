@@ -12,7 +12,7 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Protocol
 
-from kcore.env.accepting import RealServer
+from kcore.env.accepting import RealServer, handshake_limit_s
 from kcore.env.openfiles import may_accept, raise_open_files
 from kcore.env.tlsserver import serve as serve_tls
 from kcore.ip import is_loopback
@@ -149,7 +149,7 @@ class _RealIncoming:
         self._threads = threads
 
     async def serve(self, factory: ProtocolFactory, tls: ssl.SSLContext, handshake_s: float) -> None:
-        async with asyncio.timeout(handshake_s):
+        async with asyncio.timeout(handshake_limit_s(self._socket, handshake_s)):
             await serve_tls(self._socket, factory, tls, self._threads)
 
     def close(self) -> None:

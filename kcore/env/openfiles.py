@@ -29,7 +29,7 @@ Its kernel may refuse more, although the hard limit is infinite.
 """
 RESERVE_DIVISOR = 4
 """The reserve is the limit of open files divided by this."""
-SHORTAGE = 'is near its limit of open files; close some streams, or raise `ulimit -Hn` or LimitNOFILE'
+SHORTAGE = 'is near its limit of open files; close some connections, or raise `ulimit -Hn` or LimitNOFILE'
 """The reason for a refused client, after the name of the server."""
 WARN_S = 60.0
 """The period in which a lack of file descriptors is logged once."""

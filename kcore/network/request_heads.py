@@ -7,9 +7,11 @@ headers, but a higher number alone would let one client fill gigabytes. Source: 
 from __future__ import annotations
 
 import asyncio
-from typing import Any
+from typing import Any, cast
 
 from aiohttp import EMPTY_PAYLOAD, StreamReader, web
+
+from kcore.env.accepting import shed_when_idle
 
 HEAD_BYTES_MAX = 1 << 20
 """The size limit of the request line and headers together. A larger head gets 431, or ends its connection."""
@@ -29,7 +31,7 @@ class BoundedConnection(web.RequestHandler):
     neither a new request nor a part of a body. The server's handler must call `begin_request` and `end_request`.
     """
 
-    __slots__ = '_bytes_without_progress', '_is_websocket', '_overflow_timer', 'body', 'busy'
+    __slots__ = '_bytes_without_progress', '_is_websocket', '_overflow_timer', 'body', 'busy', 'is_in_reserve'
 
     def __init__(self, manager: web.Server, **options: Any) -> None:
         """Set up a connection of this server. `options` go to aiohttp's `RequestHandler`."""
@@ -39,9 +41,15 @@ class BoundedConnection(web.RequestHandler):
         """Whether a handler is running."""
         self.body: StreamReader = EMPTY_PAYLOAD
         """The body of the last request."""
+        self.is_in_reserve = False
+        """Whether its descriptor is one of those that the process keeps from clients."""
         self._is_websocket = False
         self._bytes_without_progress = 0
         self._overflow_timer: asyncio.TimerHandle | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        self.is_in_reserve = shed_when_idle(cast(asyncio.Transport, transport), lambda: self.busy)
 
     def data_received(self, data: bytes) -> None:
         body_bytes = self.body.total_bytes

@@ -16,7 +16,7 @@ from weakref import WeakKeyDictionary
 from kcore.tasks import start_detached
 from kingress.proxy.http1 import tunnel
 from kingress.proxy.peers import Downstream, Upstream
-from kingress.proxy.pool import BackendPool
+from kingress.proxy.pool import BackendPool, NoRoom
 from kingress.routing.messages import (
     METHODS,
     UNKNOWN_LENGTH,
@@ -203,8 +203,13 @@ class Exchange:
     async def _connect(self) -> None:
         self._reused = False
         timeout_s = self._rule.limits.connect_s
+        pool = self._session.listener.pool
         try:
-            up = await self._session.listener.pool.open(self._address, self._backend.wire, self, timeout_s)
+            pool.check_share(self._backend)
+            up = await pool.open(self._address, self._backend.wire, self, timeout_s)
+        except NoRoom as e:
+            self._task = None
+            self.fail(503, str(e))
         except TimeoutError:
             self._retry(504, f'accepted no connection within {timeout_s:g} s')
         except ssl.SSLCertVerificationError:

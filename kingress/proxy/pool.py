@@ -5,15 +5,17 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import socket
+import sys
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from typing import TypeVar
 
+from kcore.env import openfiles
 from kcore.network.endings import connect_socket
 from kingress.proxy.backend_tls import check_names, client_context
 from kingress.proxy.http1 import Outbox
 from kingress.proxy.http1_backend import Http1Backend
-from kingress.proxy.http2_backend import Http2Backend
+from kingress.proxy.http2_backend import STREAMS_MAX, Http2Backend
 from kingress.proxy.peers import Caller, Upstream
 from kingress.routing.table import Address, Backend, BackendProtocol
 
@@ -28,6 +30,10 @@ Lookup = Callable[[str, str], Sequence[Address]]
 """A function that returns the usable endpoints for a Service and a port name."""
 
 
+class NoRoom(OSError):
+    """No further connection to a backend may be opened. That is no fault of its endpoint."""
+
+
 class _Connections:
     """The open connections to one endpoint."""
 
@@ -36,6 +42,14 @@ class _Connections:
         self.shared: list[Http2Backend] = []
         self.all: list[Http1Backend | Http2Backend] = []
 
+    def busy(self) -> int:
+        """The connections and streams that carry a request."""
+        exclusive = sum(isinstance(one, Http1Backend) and not one.transport.is_closing() for one in self.all)
+        return exclusive - len(self.idle) + sum(len(one.streams) for one in self.shared)
+
+    def busy_at_most(self) -> int:
+        return len(self.all) + STREAMS_MAX * len(self.shared)
+
 
 class BackendPool:
     """Chooses endpoints, and keeps the open connections to them."""
@@ -43,6 +57,8 @@ class BackendPool:
     def __init__(self, lookup: Lookup, dial: Dial) -> None:
         self._lookup = lookup
         self.dial = dial
+        self.share_max = sys.maxsize
+        """The most requests in flight to one backend, so that one which hangs leaves connections for the others."""
         self._connections: dict[tuple[Address, BackendProtocol], _Connections] = {}
         self.outbox = Outbox()
         self._turns: dict[tuple[str, str], int] = {}
@@ -86,8 +102,16 @@ class BackendPool:
                 return shared.open(caller)
         return None
 
+    def check_share(self, backend: Backend) -> None:
+        """Raise NoRoom if a backend has its share. Call this only for a new connection: it may count them all."""
+        known = [*filter(None, (self._connections.get((address, backend.wire)) for address in self.endpoints(backend)))]
+        if all(sum(map(count, known)) >= self.share_max for count in (_Connections.busy_at_most, _Connections.busy)):
+            raise NoRoom(f'the backend has its limit of {self.share_max} requests in flight')
+
     async def connect(self, address: Address, wire: BackendProtocol, factory: Callable[[], P], timeout_s: float) -> P:
         """Connect a new protocol to an endpoint, with TLS if the wire has it. Raises OSError."""
+        if not openfiles.may_open_for_client():
+            raise NoRoom('the proxy is near its limit of open files')
         trust = wire.trust
         tls = client_context(wire) if wire.tls else None
         name = trust.server_name if trust else address[0]

@@ -14,6 +14,7 @@ from weakref import WeakKeyDictionary
 
 import structlog
 
+from kcore.env.openfiles import may_accept
 from kcore.env.readiness import READABLE, ReadinessWatcher, watch_readable
 from kcore.ip import family_of
 from kcore.tasks import start_detached
@@ -34,9 +35,13 @@ log = structlog.get_logger('kingress.proxy')
 BACKLOG = 4096
 ACCEPTED_AT_ONCE = 256
 CONNECTIONS_MAX = 20_000
-"""The most clients of one process, if it has two descriptors for each. Further ones wait in the backlog."""
+"""The most clients of one process, if it has two descriptors for each. Further ones are refused."""
 FLOWS_SHARE = 4
 """UDP flows may take one in this many of the connections."""
+_FULL = (
+    b'HTTP/1.1 503 Service Unavailable\r\nserver: kubeling\r\nconnection: close\r\nretry-after: 1\r\n\r\n'
+    b'503 Service Unavailable: the proxy is at its limit of %d connections, or of open files\n'
+)
 PREFACE = b'PRI * HTTP/2'
 _server_names: WeakKeyDictionary[ssl.SSLObject, bytes] = WeakKeyDictionary()
 
@@ -151,6 +156,15 @@ class _Greeter(asyncio.Protocol):
         self._listener.connections.discard(self)
 
 
+def _refuse(sock: socket.socket, site: PortSite, limit: int) -> None:
+    """Close a connection beyond the limit. Only plain HTTP can be told why without a handshake."""
+    with sock, contextlib.suppress(OSError):  # the client has left, or has sent nothing yet
+        sock.setblocking(False)
+        if site.certificates is None and site.stream is None and not site.streams:
+            sock.send(_FULL % limit)
+            sock.recv(1 << 16)  # unread input would turn the end of the response into a reset
+
+
 def _choose_certificate(
     listener: ListenerState, connection: ssl.SSLObject, name: str | None, _: ssl.SSLContext
 ) -> int | None:
@@ -183,11 +197,14 @@ class ProxyServer:
         self._pool = pool
         self._rng = rng
         self._connections_max = connections_max
+        pool.share_max = connections_max - connections_max // 4
         self._open: dict[Address, tuple[socket.socket, ListenerState]] = {}
         self._listeners: list[ListenerState] = []
         """The open listeners, and closed ones that still have connections."""
         self._watchers: dict[Address, ReadinessWatcher] = {}
         self._paused: set[Address] = set()
+        self._refused = 0
+        """The clients that were refused since the last tick."""
         self.true_client: Callable[[str], str] = lambda peer: peer
         """Returns the address in the cluster of a peer that a listener has accepted."""
         self.datagrams = Datagrams(pool, rng, max(connections_max // FLOWS_SHARE, 1), self._client_of)
@@ -242,14 +259,15 @@ class ProxyServer:
     def _accept(self, address: Address) -> None:
         """Accept several connections at once: libuv's one per turn of the loop starves new clients under load."""
         listening, listener = self._open[address]
+        capacity = self._connections_max - self.connections - len(self.datagrams.flows)
         try:
-            capacity = self._connections_max - self.connections - len(self.datagrams.flows)
-            if capacity <= 0:
-                raise OSError(f'the limit of {self._connections_max} connections is reached')
-            for _ in range(min(capacity, ACCEPTED_AT_ONCE)):
+            for taken in range(ACCEPTED_AT_ONCE):
                 sock, peer = listening.accept()
                 client = self.true_client(peer[0])
-                if not listener.site.admits(client):
+                if taken >= capacity or not may_accept(sock):
+                    self._refused += 1
+                    _refuse(sock, listener.site, self._connections_max)
+                elif not listener.site.admits(client):
                     sock.close()
                 elif listener.site.stream is not None:
                     Relay(listener, sock, client, listener.site.stream)
@@ -270,6 +288,9 @@ class ProxyServer:
         for listener in self._listeners:
             for connection in [*listener.connections]:
                 connection.tick()
+        if self._refused:
+            log.warning('too many connections', limit=self._connections_max, refused=self._refused)
+            self._refused = 0
         while self._paused:
             self._watchers[self._paused.pop()].want(READABLE)
 

@@ -236,7 +236,7 @@ class AgentParts:
             env,
             self._workers,
             stats,
-            AccessControl(config, env, client, self._network.revocations if self._network else None),
+            AccessControl(config, env, client.lane('reviews'), self._network.revocations if self._network else None),
             node=host.node_network,
             address_map=platform.address_map,
             release=client.release,

@@ -21,7 +21,7 @@ from multidict import CIMultiDict
 from kclient.release import Release
 from kcore import installation
 from kcore.contracts.components import Runs
-from kcore.env import Env
+from kcore.env import Env, openfiles
 from kcore.features import zpages
 from kcore.meta.objects import get_path
 from kcore.meta.times import parse_time
@@ -125,6 +125,7 @@ class NodeServer:
     async def _stream(self, request: web.Request) -> web.StreamResponse:
         from knode.server.streams.handlers import StreamHandlers  # noqa: PLC0415 — most agents never serve a stream
 
+        _check_descriptors()
         return await StreamHandlers(self._workers, self._node).serve(request)
 
     def _reading(self, app: web.Application) -> web.Application:
@@ -217,6 +218,8 @@ class NodeServer:
 
     async def _logs(self, request: web.Request) -> web.StreamResponse:
         where = request.match_info
+        if _flag(request.query, 'follow'):
+            _check_descriptors()
         worker = self._workers.find(where['namespace'], where['pod'])
         if worker is None:
             return await _send(request, self._component_log(request))
@@ -256,6 +259,12 @@ class NodeServer:
         from knode.server import componentlogs  # noqa: PLC0415 — few agents have such pods
 
         return componentlogs.read_log(runs, run, log_options(request.query, self._env), ended)
+
+
+def _check_descriptors() -> None:
+    """Raise HTTPTooManyRequests if a further stream would take from the descriptors that pods need."""
+    if not openfiles.may_open_for_client():
+        raise web.HTTPTooManyRequests(text=f'the node agent {openfiles.SHORTAGE}')
 
 
 async def _send(request: web.Request, pieces: AsyncGenerator[bytes]) -> web.StreamResponse:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import aiohttp
 from aiohttp import web
 
-from kapi.errors import BadRequest, InternalError, InvalidObject, NotFound, Unavailable
+from kapi.errors import BadRequest, InternalError, InvalidObject, NotFound, TooManyRequests, Unavailable
 from kapi.registry.broken import forbidden, invalid
 from kapi.registry.kind import Kind
 from kapi.registry.options import Query, query_flag, query_number, text
@@ -119,6 +119,8 @@ async def _refuse(upstream: aiohttp.ClientResponse) -> None:
         raise NotFound(message, details={})
     if upstream.status == 400:
         raise BadRequest(message)
+    if upstream.status == 429:
+        raise TooManyRequests(message)
     raise InternalError(message)
 
 

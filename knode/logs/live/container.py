@@ -84,7 +84,7 @@ async def _follow(
         watch = DirectoryWatch(path.parent)
         try:
             stack.enter_context(watch)
-        except OSError as e:  # a user has 128 inotify instances by default
+        except OSError as e:  # other programs have used up the user's inotify instances or watches
             log.info('log is polled', path=str(path), err=str(e))
         while True:
             watch.changed.clear()

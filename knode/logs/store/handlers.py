@@ -25,7 +25,7 @@ from knode.node.errors import BadRequestError
 SEARCHES_AT_ONCE = 2
 """Most concurrent searches. Of the agent's four disk threads, one stays free for the collector and one for pods."""
 REQUESTS_MAX = 100
-"""The most open queries and tails. For a further one, the node is reported as not answering."""
+"""The most open queries, and also the most tails. For a further one, the node is reported as not answering."""
 REQUEST_BYTES_MAX = 4 << 20
 HEARTBEAT_S = 1.0
 CATCH_UP_S = 2.0
@@ -39,7 +39,7 @@ class SearchHandlers:
         self._env = env
         self._collector = collector
         self._threads = asyncio.Semaphore(SEARCHES_AT_ONCE)
-        self._requests = 0
+        self._requests = {'queries': 0, 'tails': 0}
 
     def routes(self) -> list[web.RouteDef]:
         return [web.post(AGENT_PATH, self._post)]
@@ -49,10 +49,11 @@ class SearchHandlers:
             search = Search(**orjson.loads(await request.clone(client_max_size=REQUEST_BYTES_MAX).read()))
         except TypeError as e:
             raise BadRequestError(f'not a search: {e}') from None
-        if self._requests >= REQUESTS_MAX:
-            return web.Response(status=429, text=f'it serves at most {REQUESTS_MAX} log queries at once')
+        kind = 'queries' if search.positions is None else 'tails'
+        if self._requests[kind] >= REQUESTS_MAX:
+            return web.Response(status=429, text=f'it serves at most {REQUESTS_MAX} log {kind} at once')
         response = web.StreamResponse(headers={'Content-Type': 'application/json'})
-        self._requests += 1
+        self._requests[kind] += 1
         task = start_detached('search logs', self._answer(search))
         try:
             with contextlib.suppress(ConnectionError):  # the API server has left
@@ -62,7 +63,7 @@ class SearchHandlers:
                     await asyncio.wait([task], timeout=HEARTBEAT_S)
                 await response.write_eof(orjson.dumps(task.result()))
         finally:
-            self._requests -= 1
+            self._requests[kind] -= 1
             await stop(task)
         return response
 

@@ -8,9 +8,9 @@ import ctypes
 import errno
 import os
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Self
+from typing import ClassVar, Self
 
 from kcore.env.readiness import watch_readable
 
@@ -34,32 +34,81 @@ class DirectoryWatch:
         self.changed = asyncio.Event()
         self._path = path
         self._events = events
-        self._fd = -1
 
     def __enter__(self) -> Self:
-        if not hasattr(_libc, 'inotify_init1'):
-            raise OSError(errno.ENOSYS, 'this system has no inotify')
-        self._fd = _libc.inotify_init1(_FLAGS)
-        if self._fd < 0:
-            raise _failure(self._path)
-        if _libc.inotify_add_watch(self._fd, os.fsencode(self._path), self._events) < 0:
-            error = _failure(self._path)
-            os.close(self._fd)
-            raise error
-        self._watcher = watch_readable(self._fd, self._read)
+        self._instance = _Instance.shared(self._events)
+        self._number = self._instance.add(self._path, self.changed)
         return self
 
-    def _read(self) -> None:
-        try:
-            while os.read(self._fd, 1 << 14):
-                pass
-        except BlockingIOError:
-            pass
-        self.changed.set()
-
     def __exit__(self, *_: object) -> None:
-        self._watcher.close()
-        os.close(self._fd)
+        self._instance.remove(self._number, self.changed)
+
+
+class _Instance:
+    """The inotify instance of all watches of one loop for the same events. It ends with the last of them.
+
+    A user has only 128 instances by default, for all programs of the machine. Each followed log needs a watch.
+    """
+
+    _open: ClassVar[dict[tuple[asyncio.AbstractEventLoop, int], _Instance]] = {}
+
+    @classmethod
+    def shared(cls, events: int) -> _Instance:
+        key = asyncio.get_running_loop(), events
+        if key not in cls._open:
+            cls._open[key] = cls(key)
+        return cls._open[key]
+
+    def __init__(self, key: tuple[asyncio.AbstractEventLoop, int]) -> None:
+        if not hasattr(_libc, 'inotify_init1'):
+            raise OSError(errno.ENOSYS, 'this system has no inotify')
+        self._key = key
+        self._fd = _libc.inotify_init1(_FLAGS)
+        if self._fd < 0:
+            raise _failure()
+        self._watches: dict[int, dict[asyncio.Event, None]] = {}
+        """By the kernel's number of a watch, which is the same for all watches of a directory."""
+        self._watcher = watch_readable(self._fd, self._read)
+
+    def add(self, path: Path, changed: asyncio.Event) -> int:
+        number: int = _libc.inotify_add_watch(self._fd, os.fsencode(path), self._key[1])
+        if number < 0:
+            error = _failure(str(path))
+            self._close_if_unused()
+            raise error
+        self._watches.setdefault(number, {})[changed] = None
+        return number
+
+    def remove(self, number: int, changed: asyncio.Event) -> None:
+        del self._watches[number][changed]
+        if not self._watches[number]:
+            del self._watches[number]
+            _libc.inotify_rm_watch(self._fd, number)  # it fails if the directory is gone, and with it the watch
+            self._close_if_unused()
+
+    def _close_if_unused(self) -> None:
+        if not self._watches:
+            del self._open[self._key]
+            self._watcher.close()
+            os.close(self._fd)
+
+    def _read(self) -> None:
+        for number in _fired(self._fd, self._watches):
+            for changed in self._watches.get(number, ()):
+                changed.set()
+
+
+def _fired(fd: int, watches: Iterable[int]) -> list[int]:
+    """Read all events of an instance, and return their watches. After an overflow of its queue, that is all of them."""
+    fired: dict[int, None] = {}
+    with contextlib.suppress(BlockingIOError):
+        while events := os.read(fd, 1 << 14):
+            at = 0
+            while at < len(events):
+                watch, _, _, name_bytes = _EVENT.unpack_from(events, at)
+                at += _EVENT.size + name_bytes
+                fired[watch] = None
+    return list(watches if -1 in fired else fired)
 
 
 class DirectoryAlarms:
@@ -87,17 +136,10 @@ class DirectoryAlarms:
 
     def poll(self) -> None:
         """Report the changes up to now."""
-        with contextlib.suppress(BlockingIOError):
-            while self._fd >= 0:
-                events = os.read(self._fd, 1 << 14)
-                at = 0
-                while at < len(events):
-                    watch, _, _, name_bytes = _EVENT.unpack_from(events, at)
-                    at += _EVENT.size + name_bytes
-                    for fired in list(self._armed) if watch < 0 else [watch]:  # negative: the queue has overflowed
-                        path = self._armed.pop(fired, None)
-                        if path is not None:
-                            self._changed(path)
+        for watch in _fired(self._fd, self._armed) if self._fd >= 0 else ():
+            path = self._armed.pop(watch, None)
+            if path is not None:
+                self._changed(path)
 
     def close(self) -> None:
         if self._fd >= 0:
@@ -106,6 +148,6 @@ class DirectoryAlarms:
             self._fd = -1
 
 
-def _failure(path: Path) -> OSError:
+def _failure(path: str | None = None) -> OSError:
     number = ctypes.get_errno()
-    return OSError(number, os.strerror(number), str(path))
+    return OSError(number, os.strerror(number), path)

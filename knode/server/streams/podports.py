@@ -17,6 +17,7 @@ from functools import partial
 from aiohttp import web
 
 from kcore.contracts.programs import HELLO, is_stand_in
+from kcore.env import openfiles
 from kcore.ip import IPV4, join_address
 from kcore.network import switching
 from kcore.network.endings import connect_socket
@@ -41,6 +42,8 @@ class PodPorts:
 
     async def connect(self, port: int) -> switching.DuplexStream:
         """Connect to a port of the pod. Raises OSError with the text for the client."""
+        if not openfiles.may_open_for_client():
+            raise OSError(self.error(port, f'the node agent {openfiles.SHORTAGE}'))
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
                 connection = switching.DuplexStream(half_open=True)

@@ -16,6 +16,8 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from scripts.lab.waiting import until_sync
+
 PROGRAM = """
 import asyncio, contextlib, resource, socket, ssl, sys
 resource.setrlimit(resource.RLIMIT_NOFILE, (64, 200))
@@ -125,4 +127,5 @@ def test_clients_that_never_finish_a_tls_handshake_leave_the_reserve_too(tmp_pat
         (tmp_path / 'tls.pem').unlink()
         clients = [stack.enter_context(socket.create_connection(address, timeout=30)) for _ in range(220)]
         assert clients[-1].recv(1) == b''
-        assert free_files(server) == (25, False)
+        assert free_files(server)[0] >= 25
+        until_sync(lambda: free_files(server), lambda found: found == (50, False), within_s=30)

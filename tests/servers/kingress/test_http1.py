@@ -7,7 +7,6 @@ import os
 import re
 import select
 import socket
-from concurrent.futures import ThreadPoolExecutor
 from http.client import IncompleteRead
 
 import pytest
@@ -227,17 +226,36 @@ def test_a_client_that_leaves_frees_the_backend(lab: Lab, raw):
     until_sync(lambda: not lab.controller.server.connections)
 
 
-def test_clients_beyond_the_connection_limit_wait(lab: Lab, monkeypatch):
+def test_clients_beyond_the_connection_limit_are_refused_until_there_is_room(lab: Lab, monkeypatch):
     lab.ingress('/ a')
+    until_sync(lambda: not lab.controller.server.connections)
     monkeypatch.setattr(lab.controller.server, '_connections_max', 1)
-    with ThreadPoolExecutor() as threads:
-        with connect() as first:
-            ask(first)
-            second = threads.submit(fetch)
-            until_sync(lambda: lab.controller.server._paused)
-            assert ask(first).outcome == 'a'
-            assert not second.done()
-        assert second.result().outcome == 'a'
+    with connect() as first:
+        ask(first)
+        with connect() as second:
+            assert re.search(rb'HTTP/1.1 503 .* its limit of 1 connections', read(second, b''), re.DOTALL)
+        assert ask(first).outcome == 'a'
+    until_sync(lambda: not lab.controller.server.connections)
+    assert fetch().outcome == 'a'
+
+
+def test_a_backend_that_hangs_gets_only_its_share_of_the_requests(lab: Lab, raw, monkeypatch):
+    lab.ingress('/a a', '/ raw')
+    monkeypatch.setattr(lab.controller._pool, 'share_max', 1)
+    with connect() as waiting:
+        waiting.sendall(GET + b'\r\n')
+        with raw() as backend:
+            read(backend)
+            assert b'its limit of 1 requests in flight' in fetch().body
+            assert fetch('/a').outcome == 'a'
+            backend.sendall(DONE)
+            assert reply(waiting).body == b'ok'
+
+
+def test_a_proxy_that_is_short_of_descriptors_opens_no_connection_to_a_backend(lab: Lab, raw, monkeypatch):
+    lab.ingress('/ raw')
+    monkeypatch.setattr('kcore.env.openfiles.may_open_for_client', lambda: False)
+    assert fetch().body == b'503 Service Unavailable: the proxy is near its limit of open files\n'
 
 
 @pytest.mark.parametrize('tls', ['', 'x.test'])

@@ -183,3 +183,16 @@ async def test_the_proxy_keeps_few_connections_and_none_for_a_new_pod_of_the_sam
     assert (await api.delete(f'{POD}?gracePeriodSeconds=0')).status == 200
     await run_pod(api)
     assert await connections(81, 81) == ['5', '5']
+
+
+async def test_only_the_clusters_components_keep_a_connection_in_the_reserve(cluster, monkeypatch):
+    monkeypatch.setattr('kcore.env.accepting.may_serve_client', lambda transport: False)
+    late = await cluster.user('late', 'system:masters')
+    manager = await cluster.user('system:kube-controller-manager')
+    watch = '/api/v1/namespaces?watch=true&fieldSelector=metadata.name=new'
+    async with manager.watch(watch) as event:
+        refused = await late.get(watch)
+        assert refused.status == 429
+        assert 'limit of open files' in refused.json['message']
+        assert (await late.post('/api/v1/namespaces', {'metadata': {'name': 'new'}})).status == 201
+        assert (await event())['type'] == 'ADDED'

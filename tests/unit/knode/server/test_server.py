@@ -91,6 +91,18 @@ async def test_a_stream_whose_code_has_gone_names_the_restart(urls, monkeypatch,
         assert '`kctl cluster restart`' in await answer.text()
 
 
+async def test_an_agent_that_is_short_of_descriptors_refuses_only_streams(urls, monkeypatch):
+    monkeypatch.setattr('kcore.env.openfiles.may_open_for_client', lambda: False)
+    log = '/containerLogs/default/p/c'
+    async with aiohttp.ClientSession(urls[0]) as session:
+        for path in (f'{log}?follow=true', '/exec/default/p/d', '/portForward/default/p', '/connect/default/p/http/80'):
+            async with session.get(path) as answer:
+                assert answer.status == 429
+                assert 'the node agent is near its limit of open files' in await answer.text()
+        async with session.get(log) as answer:
+            assert await answer.text() == 'hi\n'
+
+
 async def test_requests_are_counted_by_their_route(urls):
     async with aiohttp.ClientSession() as session:
         for path in ('/containerLogs/default/p/c', '/containerLogs/default/p/none', '/no/such', '/metrics/cadvisor'):
