@@ -36,7 +36,7 @@ async def advice(
         return ["The node has pulled this image with another pod's credentials. Add them to imagePullSecrets."]
     similar = sorted(name for name in present if _repository(name) == _repository(image) and '@' not in name)
     no_secret = reason != 'ErrImageNeverPull' and any(e.get('reason') == _NO_LOGIN for e in events)
-    load = 'Load it with `docker save IMAGE | kctl image load`, or set imagePullPolicy: IfNotPresent.'
+    load = 'Give `kctl image load` its name or archive, or set imagePullPolicy: IfNotPresent.'
     return [
         f'The node has {listed(similar)}. Check whether you meant that.' if similar and image not in similar else '',
         'A Secret in imagePullSecrets was missing. It has to be in the namespace of the pod.' if no_secret else '',

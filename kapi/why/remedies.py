@@ -9,7 +9,7 @@ Remedies = tuple[tuple[str, str], ...]
 MESSAGE_CHARS_MAX = 4096
 FALLBACK = 'Correct what the message names. The node retries by itself.'
 
-_LOAD = 'For an image on your machine, use `docker save IMAGE | kctl image load`.'
+_LOAD = 'For an image of your own, use `kctl image build -t IMAGE .`, or `kctl image load` with its name or archive.'
 PULLS: Remedies = (
     (r'Pod Security level', 'Do what the message says. The node retries by itself.'),
     (r'no such file on this node', 'Correct the path of the program. It has to exist on the machine of the node.'),

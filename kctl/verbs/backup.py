@@ -38,17 +38,21 @@ def backup(file: Path, data_dir: Path, passphrase_file: Path | None, *, volumes:
     """
     with imports.quickly():
         from kubeling.cluster.archives.backup.save import default_name, save  # noqa: PLC0415
-        from kubeling.cluster.directory import backup_journal  # noqa: PLC0415
+        from kubeling.cluster.directory import backup_journal, hints, supervisors  # noqa: PLC0415
 
     env = Env.real()
     layout = loaded(data_dir, env)
     if layout.has_peers:
         layout = machine_in(data_dir, env, server=True)
+    if layout.settings.stores and not layout.has_peers and not supervisors.of(layout, env):
+        raise ClusterError(f'a backup needs a running cluster. {hints.stopped(layout)}')
     path = Path(file, default_name(layout, env)) if file.is_dir() else file
     saved = save(layout, path, passphrase(passphrase_file, env, new=True), env, volumes=volumes)
     holds = f'{"all objects and keys" if layout.settings.stores else "the keys"}, and {_counted(saved.volumes)}'
     rest = '' if layout.settings.stores else '; back up the external store too'
     print(f'{path} ({path.stat().st_size / 1e6:.1f} MB) holds {holds}{rest}.', *saved.notes, sep='\n')
+    if saved.images:
+        print(f'It holds no images, so keep the sources or archives of these: {", ".join(saved.images)}.')
     if saved.missing:
         raise ClusterError('\n'.join(['the backup is incomplete.', *saved.missing]))
     if volumes:

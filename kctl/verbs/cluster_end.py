@@ -22,28 +22,15 @@ def _say(text: str) -> None:
 @click.command('list')
 @one_line_errors
 def list_() -> None:
-    """Show the clusters that run on this machine, wherever their data are."""
-    from kcore.meta.times import human_duration  # noqa: PLC0415 — `kctl version` must not pay for it
-    from kubeling.cluster.container import record  # noqa: PLC0415
-    from kubeling.cluster.directory import supervisors  # noqa: PLC0415
+    """Show the clusters that run on this machine and your stopped ones, wherever their data are."""
+    from kctl.verbs.lib import cluster_list  # noqa: PLC0415 — `kctl version` must not pay for it
     from kubeling.text.columns import aligned  # noqa: PLC0415
 
-    env = Env.real()
-    rows = []
-    for one in supervisors.everywhere(env):
-        layout = one.layout(env)
-        age = env.clock.wall().timestamp() - one.process.create_time()
-        name = layout.context if one.name == supervisors.SUPERVISOR else f'{layout.context} ({one.name})'
-        where = f'{one.data} (deleted)' if one.deleted else str(one.data)
-        rows.append((name, layout.user_urls()[0], str(one.process.pid), human_duration(age), where))
-    for container in record.running(env, _say):
-        layout = Layout.load_or_default(container.data, env)
-        age = env.clock.wall().timestamp() - (container.data / CONTAINER_FILE).stat().st_mtime
-        rows.append((layout.context, layout.user_urls()[0], container.program, human_duration(age), str(layout.data)))
+    rows = cluster_list.rows(Env.real(), _say)
     if rows:
-        print(aligned([('NAME', 'SERVER', 'PID', 'AGE', 'DATA'), *sorted(rows)]))
+        print(aligned([cluster_list.HEADER, *rows]))
     else:
-        _say('No cluster runs on this machine.')
+        _say('No cluster was found on this machine; `kctl cluster up` starts one.')
 
 
 @click.command()
@@ -53,7 +40,7 @@ def list_() -> None:
 def down(data_dir: Path, *, all_: bool) -> None:
     """Stop every process of the cluster, pods included; the data stay."""
     from kubeling.cluster.container import record  # noqa: PLC0415
-    from kubeling.cluster.directory import supervisors  # noqa: PLC0415 — `kctl version` must not pay for it
+    from kubeling.cluster.directory import hints, supervisors  # noqa: PLC0415 — `kctl version` must not pay for it
     from kubeling.cluster.lifecycle.down import down as stop  # noqa: PLC0415
 
     env = Env.real()
@@ -66,7 +53,9 @@ def down(data_dir: Path, *, all_: bool) -> None:
         for layout in mine.values():
             stop(layout, env, lambda text, data=layout.data: _say(f'{data}: {text}'))  # type: ignore[misc]
         stopped = [container.stop(_say) for container in record.running(env, _say)]
-        if not (mine or stopped):
+        if mine or stopped:
+            _say('The data stay; `kctl cluster list` shows where.')
+        else:
             _say('No cluster of yours runs on this machine.')
         return
     data = data_dir.resolve()
@@ -76,7 +65,9 @@ def down(data_dir: Path, *, all_: bool) -> None:
     container = record.load(data, env)
     was_running = container.stop(_say) if container else stop(known, env, _say)
     if not was_running:
-        _say(f'No cluster runs in {data_dir}.')
+        _say('The cluster was stopped already.')
+    if env.disk.exists(data / 'cluster.json'):
+        _say(f'Its data stay in {data}, and `{hints.start(known)}` starts it again.')
 
 
 @click.command()

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from importlib import import_module
-from pathlib import Path
 
 import click
 
@@ -14,11 +15,21 @@ from kclient.blocking.errors import CommandError
 from kcore import imports
 from kcore.meta.objects import Obj
 from kctl.printers import to_json
-from kctl.verbs.image_nodes import MB, NODES, Node, load_archive, nodes_of, on_each, pull_image, remove_image
+from kctl.verbs.image_nodes import (
+    MB,
+    NODES,
+    Node,
+    load_archive,
+    load_images,
+    nodes_of,
+    on_each,
+    pull_image,
+    remove_image,
+)
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.suggestions import AdvisingGroup
 from knode.images.reference import parse_reference
-from knode.node.errors import ImageError
+from knode.node.errors import ImageError, os_text
 from kubeling.text.columns import aligned
 
 ARCHIVES = ('.tar', '.tgz', '.gz', '.zst', '.xz', '.bz2')
@@ -52,18 +63,43 @@ def command() -> None:
 
 @command.command(cls=Verb)
 @with_session
-@click.argument('archive', default='-')
-@click.option('--name', help='Name for the image, instead of the names in the archive.')
+@click.argument('sources', metavar='[IMAGE|ARCHIVE]...', nargs=-1)
+@click.option('--name', help='Another name for the image on the nodes.')
 @NODES
-def load(session: Session, archive: str, name: str | None, nodes: Sequence[str]) -> int:
-    """Load the output of `docker save` or an OCI layout: a file, a directory, or standard input."""
-    if archive == '-' and sys.stdin.isatty():
-        raise CommandError('name an archive, or pipe one in: docker save app:1 | kctl image load')
-    if archive != '-' and not Path(archive).exists() and not archive.endswith(ARCHIVES) and _is_image_name(archive):
-        raise CommandError(
-            f'there is no file {archive}; for an image of Docker, run `docker save {archive} | kctl image load`'
-        )
-    return load_archive(archive, name, nodes_of(session, nodes))
+def load(session: Session, sources: Sequence[str], name: str | None, nodes: Sequence[str]) -> int:
+    """Put images on the nodes: local ones, as `kctl image build` makes them, or archives.
+
+    An archive is an OCI layout or the output of `docker save`: a file, a directory, or standard input.
+    """
+    if not sources and sys.stdin.isatty():
+        raise CommandError('name a local image or an archive, or pipe an archive in')
+    if name and len(sources) > 1:
+        raise CommandError('--name needs a single image')
+    return max(
+        _load_local(session, source, name, nodes)
+        if _is_image_name(source)
+        else load_archive(source, name, nodes_of(session, nodes))
+        for source in sources or ['-']
+    )
+
+
+def _load_local(session: Session, image: str, name: str | None, nodes: Sequence[str]) -> int:
+    with imports.quickly():
+        from kubeling.build.images import find_built_image  # noqa: PLC0415 — an archive needs no builder
+
+    try:
+        with find_built_image(image) as found:
+            if found is None:
+                raise CommandError(
+                    f'{image} is no file and no local image. `kctl image build -t {image} DIRECTORY` builds it, and '
+                    f'`kctl image pull {image}` pulls it.\n'
+                    f'For an image of Docker, run `docker save {image} | kctl image load`.'
+                )
+            return load_images([replace(found, names=(name,)) if name else found], nodes_of(session, nodes))
+    except ImageError as e:
+        raise CommandError(f'{image}: {e}') from None
+    except OSError as e:
+        raise CommandError(os_text(e)) from None
 
 
 @command.command(cls=Verb)
@@ -122,6 +158,9 @@ def _row(item: Obj) -> tuple[str, ...]:
 
 
 def _is_image_name(text: str) -> bool:
+    """Whether an argument of `load` means an image. A file of that name comes first."""
+    if text == '-' or text.endswith(ARCHIVES) or os.path.exists(text):
+        return False
     try:
         parse_reference(text)
     except ImageError:

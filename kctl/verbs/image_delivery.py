@@ -53,7 +53,7 @@ class Delivery:
         if flags.load or flags.nodes or _names_a_cluster(session):
             self._find_nodes(session)
         else:
-            progress.say('No kubeconfig names a cluster, so the image will be only in the cache of the builder.')
+            progress.say('No kubeconfig names a cluster, so the image stays local until `kctl image load NAME`.')
 
     def _check(self, *, needs_name: bool) -> None:
         if any(name.digest for name in self.names):

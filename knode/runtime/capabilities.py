@@ -24,7 +24,7 @@ FIRST_PORT = 'net.ipv4.ip_unprivileged_port_start'
 OTHER_DISK = '(as yourself) choose a --data-dir, or a TMPDIR for `kctl cluster run`, on ext4, XFS or Btrfs'
 TO_RANGE = '(as yourself) kctl cluster restart --user-ids range'
 TO_AUTO = '(as yourself) kctl cluster restart --sandbox auto'
-REAL_IMAGES = 'of registries, each container with its own files'
+REAL_IMAGES = 'pulled from registries; each container has its own files'
 SUBORDINATE = '100000-165535'
 
 
@@ -112,7 +112,11 @@ def _rows(can: Capabilities, images: ImageRefusal | None, disk: Disk, *, private
         return Row(what, f'{without} ({why})', remedy) if why else Row(what, have)
 
     yield own('images', REAL_IMAGES, _without_pulls(can, images), str(images or ''), _for_namespaces(images, disk))
-    yield _users(can.ids, can.kept_ids) if can.ids is not None else Row('users', "only the agent's", unlock)
+    yield (
+        _users(can.ids, can.kept_ids)
+        if can.ids is not None
+        else Row('users', "only the user id of the node's agent", unlock)
+    )
     yield own('processes', 'each pod sees its own', "the machine's", can.refusals.get('pids', ''), unlock or unmask)
     network = 'each pod and each node has its own, with a private address' if private else 'each pod has its own'
     yield own('network', network, "the machine's", can.refusals.get('network', ''), unlock or unmask)
@@ -139,14 +143,14 @@ def limits(controllers: Collection[str]) -> str:
 
 def _users(ids: UserIdMode, kept: UserIdMode | None) -> Row:
     if ids is UserIdMode.ROOT:
-        return Row('users', "the machine's")
+        return Row('users', "all user ids, which are the machine's own")
     if ids is UserIdMode.RANGE:
-        return Row('users', '65536 for each container')
+        return Row('users', '65536 user ids in each container')
     if ids is kept is UserIdMode.SINGLE and best_user_id_mode() is UserIdMode.RANGE:
-        return Row('users', 'one for each container, as when the data were written', TO_RANGE)
+        return Row('users', 'a single user id in each container, as when the data were written', TO_RANGE)
     lost = ', but the volumes need a range' if kept is UserIdMode.RANGE else ''
     if ids is UserIdMode.TRACED:
-        return Row('users', f'all, emulated with their file permissions{lost}')
+        return Row('users', f'all user ids, emulated with their file permissions{lost}')
     missing = [kind for kind in ('uid', 'gid') if not subordinate_ranges(f'/etc/sub{kind}')]
     if shutil.which('newuidmap') is None:
         remedy = 'apt install uidmap'
@@ -155,7 +159,7 @@ def _users(ids: UserIdMode, kept: UserIdMode | None) -> Row:
         remedy = f'usermod --add-subuids {SUBORDINATE} --add-subgids {SUBORDINATE} {user}' if user else ''
     else:
         remedy = ''
-    return Row('users', f'one for each container{lost}', remedy)
+    return Row('users', f'a single user id in each container{lost}', remedy)
 
 
 def _name_of_user() -> str:

@@ -33,6 +33,7 @@ log = structlog.get_logger('knode.zygote')
 
 FORK_TIMEOUT_S = 10.0
 """How long the zygote may take to fork a shim. A slower zygote is replaced, and the new one is asked once more."""
+TOO_SLOW = f'did not answer within {FORK_TIMEOUT_S:g} s; the machine may be too busy'
 FORKS_AT_ONCE = 64
 """Most requests that wait in the zygote's socket. The kernel buffers a few hundred."""
 SHIM_MAIN = Path(__file__).parent / 'shim' / '__main__.py'
@@ -89,7 +90,8 @@ class Zygote:
                 except (OSError, TimeoutError, ShimGone) as e:
                     log.warning('zygote failed', attempt=attempt, err=f'{type(e).__name__}: {e}')
                     await self._drop(control)
-            raise ShimError('the zygote cannot be started')
+                    why = TOO_SLOW if isinstance(e, TimeoutError) else "has failed; the node's log has the cause"
+            raise ShimError(f"the node's helper process for starting pods {why}")
 
     async def _ask(
         self, control: socket.socket, request: dict[str, Any], descriptors: Sequence[int]

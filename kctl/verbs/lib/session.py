@@ -151,8 +151,7 @@ def _why_stopped(flags: GlobalFlags) -> str:
             second = hints.cluster(layout, f'server {2 if name == "server-1" else 1}')
             return f'Only {name} runs, and the store needs two of the three. Run `{second}` in a second terminal.'
         return ''
-    start = f'kctl {layout.command}' if layout.has_peers else hints.cluster(layout, 'up')
-    return f'The cluster in {data} is stopped; `{start}` starts it.'
+    return hints.stopped(layout)
 
 
 @dataclass

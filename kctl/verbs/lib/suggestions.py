@@ -33,12 +33,12 @@ HARMLESS = frozenset(
 )  # fmt: skip
 """Commands that stop, replace and delete nothing. Only these are offered for a word that merely resembles them."""
 TAKE_MANIFESTS = ('apply', 'create', 'delete', 'diff', 'replace')
-LOAD_IMAGE = '`docker save IMAGE | kctl image load` puts an image on the nodes.'
-_LIST = '`kctl cluster list` shows the clusters that run.'
+LOAD_IMAGE = '`kctl image load` puts a local image or an archive on the nodes, and `kctl image build` a new one.'
+_LIST = '`kctl cluster list` shows the clusters of this machine.'
 _KUBECONFIG = '`kctl cluster kubeconfig` prints the kubeconfig, and `--merge` adds it to your own.'
 _LOGS = "The components' logs are files; `kctl cluster status` names their directory."
 _NODES = '`kctl get nodes` lists the nodes, and `kctl cluster restart --nodes N` changes their number.'
-_NAMING = 'A cluster is chosen by its `--data-dir`; `kctl cluster list` shows those that run.'
+_NAMING = 'A cluster is chosen by its `--data-dir`; `kctl cluster list` shows them all.'
 _IMAGES = '`kctl image ls` lists the images on the nodes, and `kctl image load` adds one.'
 HABITS = {
     'addons': 'DNS, ingress, load balancers, storage and metrics are built in; see `kctl help addons`.',

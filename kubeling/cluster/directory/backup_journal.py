@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TypedDict
 
 from kcore.env import Env
+from kcore.meta.times import human_duration
 from kcore.statefile import Damaged, read_state, write_state
 from kubeling.cluster.settings.layout import Layout
 
@@ -63,8 +64,8 @@ class Journal:
         """One line for people; empty if there is nothing to say."""
         sentences = []
         if self.succeeded:
-            hours = (now - datetime.fromisoformat(self.succeeded)).total_seconds() / 3600
-            age = f'{hours:.1f} hours old' if hours >= 0 else f'dated {self.succeeded}, in the future'
+            age_s = (now - datetime.fromisoformat(self.succeeded)).total_seconds()
+            age = f'{human_duration(age_s)} old' if age_s >= 0 else f'dated {self.succeeded}, in the future'
             sentences.append(f'The last complete backup is {age}: {self.file}.')
         if self.error:
             sentences.append(f'The last scheduled backup failed: {self.error}.')

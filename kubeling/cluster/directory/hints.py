@@ -35,6 +35,16 @@ def cluster(layout: Layout, verb: str) -> str:
     return f'{kctl()} cluster {verb}{data_dir_option(layout)}'
 
 
+def start(layout: Layout) -> str:
+    """The command that starts this cluster, or this machine's part of it."""
+    return f'{kctl()} {layout.command}{data_dir_option(layout)}'
+
+
+def stopped(layout: Layout) -> str:
+    """A sentence for a cluster that does not run."""
+    return f'The cluster in {layout.data} is stopped; `{start(layout)}` starts it.'
+
+
 def data_dir_option(layout: Layout) -> str:
     """The option that names this data directory, after a space; empty for the default one."""
     return '' if layout.data == Path(os.getcwd()) / '.kubeling' else f' --data-dir {shlex.quote(str(layout.data))}'
@@ -43,7 +53,8 @@ def data_dir_option(layout: Layout) -> str:
 def what_to_try(layout: Layout, *, hello: bool, url: str = '') -> str:
     """The next commands. url: that of the example."""
     kubectl = 'kubectl' if shutil.which('kubectl') else kctl()
-    more = HELLO.format(kubectl=kubectl) if hello else f'  {cluster(layout, "up --example hello")}\n'
+    example = f'  {cluster(layout, "up --example hello")}    # adds a small web server\n'
+    more = HELLO.format(kubectl=kubectl) if hello else example
     in_container = (layout.data / CONTAINER_FILE).exists()
     has_real_pods = layout.settings.nodes and (IS_LINUX or in_container)
     if hello and has_real_pods:  # a simulated pod has no log

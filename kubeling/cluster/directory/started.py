@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
 from kcore.env import Env
@@ -18,9 +19,19 @@ from kcore.folders import user_folder
 LOCK_FILE = '.lock'
 
 
+def _folder() -> Path:
+    return user_folder('XDG_DATA_HOME', '.local/share') / 'started'
+
+
 def _record(data: Path) -> Path:
-    name = hashlib.sha256(os.fsencode(data.resolve())).hexdigest()
-    return user_folder('XDG_DATA_HOME', '.local/share') / 'started' / name
+    return _folder() / hashlib.sha256(os.fsencode(data.resolve())).hexdigest()
+
+
+def _records(env: Env) -> Iterator[tuple[Path, Path]]:
+    """Yield each record with the directory that it names. Raises OSError, RuntimeError."""
+    for record in _folder().glob('?' * 2 * hashlib.sha256().digest_size):
+        with contextlib.suppress(FileNotFoundError):  # another command has just removed it
+            yield record, Path(os.fsdecode(env.disk.read(record).partition(b' ')[2]))
 
 
 def _content(data: Path) -> bytes:
@@ -39,12 +50,19 @@ def add(data: Path, env: Env) -> None:
     if _is_recorded(data, env):
         return
     with contextlib.suppress(OSError, RuntimeError):  # without a writable home, it counts only while it runs
-        folder = _record(data).parent
-        env.disk.mkdir(folder)
+        env.disk.mkdir(_folder())
         env.disk.replace(_record(data), _content(data))
-        for record in folder.glob('?' * len(_record(data).name)):
-            if not os.path.exists(env.disk.read(record).partition(b' ')[2]):
+        for record, named in _records(env):
+            if not os.path.exists(named):
                 env.disk.remove(record)
+
+
+def directories(env: Env) -> list[Path]:
+    """The directories that this user has started, and that are still the same. Without a readable home, none."""
+    try:
+        return [data for _, data in _records(env) if _is_recorded(data, env)]
+    except (OSError, RuntimeError):
+        return []
 
 
 def is_foreign(data: Path, env: Env) -> bool:

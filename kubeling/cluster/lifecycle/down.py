@@ -19,8 +19,9 @@ def down(layout: Layout, env: Env, say: Callable[[str], None]) -> bool:
     """Stop everything of a data directory, pods included. False when nothing ran. Raises ClusterError."""
     active = supervisors.of(layout, env)
     stop(list(active.values()), STOP_TIMEOUT_S, say, lambda: _longest_grace_s(layout.data, env))
+    whole = "This machine's part of the cluster" if layout.has_peers else 'The cluster'
     for name in active:
-        say(f'{name} stopped')
+        say(f'{whole} has stopped.' if name == supervisors.SUPERVISOR else f'{name} stopped')
     if not env.disk.exists(layout.data):
         return bool(active)
     with exclusive_lock(layout, env, say):

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
-from kubeling.cluster.directory import supervisors
+from kubeling.cluster.directory import hints, supervisors
 from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.repair import CATCH_UP_TIMEOUT_S, restart
@@ -61,7 +61,9 @@ async def _show(layout: MachineLayout, env: Env) -> None:
     status.show_release(layout, env)
     status.show_gaps(layout, env)
     print(f'\nThese are the components of {layout.machine}; their logs are in {layout.data / "logs"}')
-    if layout.is_server and supervisors.of(layout, env):
+    if not supervisors.of(layout, env):
+        print(f'They are stopped; `{hints.start(layout)}` starts them.')
+    elif layout.is_server:
         for table in await status.capabilities(layout, env):
             print(f'\n{table}')
         print()

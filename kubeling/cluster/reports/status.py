@@ -118,10 +118,16 @@ async def show(layout: Layout, env: Env) -> None:
     # The pods start anew with their supervisor, so an older gap may have been mended since.
     starts = [process.create_time() for process in supervisors.of(layout, env).values()]
     show_gaps(layout, env, since=min(starts, default=0.0))
-    for name, process in supervisors.of(layout, env).items():
-        print(f'\n{name} is process {process.pid}; logs are in {layout.data / "logs"}')
+    print()
+    running = supervisors.of(layout, env)
+    for name, process in running.items():
+        title = 'The supervisor, which restarts these components,' if name == supervisors.SUPERVISOR else name
+        print(f'{title} is process {process.pid}.')
+    if not running:
+        print(hints.stopped(layout))
+    print(f'The logs are in {layout.data / "logs"}.')
     _, end = ClusterPlan(layout, env).certified()
-    print(f'certificates are good until {end:%Y-%m-%d}; a running cluster renews them {RENEW_BEFORE_DAYS} days before')
+    print(f'The certificates expire on {end:%Y-%m-%d}; a running cluster renews them {RENEW_BEFORE_DAYS} days before.')
     backups = Journal.load(layout, env).summary(env.clock.wall())
     if backups:
         print(backups)
@@ -151,7 +157,7 @@ def show_gaps(layout: Layout, env: Env, *, since: float = 0.0) -> None:
 def show_release(layout: Layout, env: Env) -> None:
     choice = release.known(layout, env)
     if choice:
-        print(f'\nThe cluster serves {choice}.')
+        print(f'\nThe cluster {"serves" if supervisors.of(layout, env) else "has"} {choice}.')
     if layout.settings.is_upstream:
         print(f"Its control plane is upstream's, from {layout.settings.control_plane_dir}.")
     if not aiohttp_internals.ALLOWED:

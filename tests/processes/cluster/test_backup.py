@@ -113,7 +113,7 @@ def test_a_scheduled_backup_restores_a_running_statefulset_in_a_new_directory_wi
         'create', '-f-', stdin=json.dumps(snapshot | {'spec': {'source': {'persistentVolumeClaimName': 'data-db-1'}}})
     )
     file = shutil.copy(newest_backup(tmp_path / 'backups', partial(on, old), 3), tmp_path / 'kept.backup')
-    assert 'The last complete backup is 0.0 hours old' in on(old, 'cluster', 'status', f'--data-dir={old.data}')
+    assert re.search(r'The last complete backup is \d+s old', on(old, 'cluster', 'status', f'--data-dir={old.data}'))
     old.kctl('volume', 'save', 'data-db-0', str(tmp_path / 'one.backup'))
 
     old.kubectl('create', 'clusterrole', 'monitor', '--verb=get,list', '--resource=nodes,nodes/proxy')
@@ -125,7 +125,11 @@ def test_a_scheduled_backup_restores_a_running_statefulset_in_a_new_directory_wi
     shutil.rmtree(old.data / 'persistent-volumes')
 
     new.port_base = old.port_base
-    assert f'`kctl image load` for {IMAGE}' in on(new, 'restore', str(file), f'--data-dir={new.data}', '--nodes=1')
+    assert 'is stopped; `' in on(old, 'backup', str(tmp_path / 'never'), f'--data-dir={old.data}')
+    assert IMAGE not in on(old, 'restore', str(file), f'--data-dir={old.data}', '--force', '--no-volumes')
+    assert f'The nodes lack these images: {IMAGE}.' in on(
+        new, 'restore', str(file), f'--data-dir={new.data}', '--nodes=1'
+    )
     new.up()
     new.kctl('image', 'load', image)
     assert values(partial(on, new)) == written

@@ -72,3 +72,11 @@ def test_images_are_loaded_run_listed_pulled_and_removed(new_cluster, tmp_path, 
     assert listed() == {'<none>': (True, 2)}
     assert 'is in use' in kctl('image', 'rm', kctl('image', 'ls').splitlines()[1].split()[1], code=1)
     assert cluster.kctl('exec', 'p', '-c', 'never', '--', 'cat', '/word').stdout == 'first'
+
+    monkeypatch.setenv('XDG_CACHE_HOME', str(tmp_path / 'cache'))
+    (tmp_path / 'Dockerfile').write_text('FROM scratch\nCOPY pod.json /\n')
+    kctl('image', 'build', '--no-load', '-t', 'built:1', '-t', 'built:2', tmp_path)
+    kctl('image', 'load', 'built:1', 'built:2')
+    kctl('image', 'load', 'built:1', '--name=other:1', '--node=node-2')
+    assert listed() == {'<none>': (True, 2), 'built:1': (False, 2), 'built:2': (False, 2), 'other:1': (False, 1)}
+    assert 'built:3 is no file and no local image' in kctl('image', 'load', 'built:3', code=1)

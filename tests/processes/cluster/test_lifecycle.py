@@ -94,7 +94,7 @@ def test_of_two_concurrent_ups_one_starts_the_cluster_and_both_succeed(new_clust
         assert 'already runs' in second.stderr
         assert first.wait(60) == 0
     assert cluster.kctl('cluster', 'list').stdout.count(str(cluster.data)) == 1
-    cluster.down()
+    assert 'starts it again' in cluster.down().stderr
     assert gone(cluster)
 
 

@@ -103,7 +103,7 @@ async def test_a_cluster_keeps_its_kind_of_ids_until_asked_and_its_data_in_both_
         said = (
             await asyncio.to_thread(machine.kctl, 'cluster', 'restart', '--data-dir', str(machine.data), *flags)
         ).stderr
-        pods.single_user = 'one for each container' in said
+        pods.single_user = 'a single user id in each container' in said
         return said
 
     async def append(word):
@@ -123,7 +123,7 @@ async def test_a_cluster_keeps_its_kind_of_ids_until_asked_and_its_data_in_both_
         assert '--user-ids range' in await start(with_range)
         assert await append('b') == ['a', 'b']
 
-        assert '65536 for each container' in await start(with_range, '--user-ids', 'range')
+        assert '65536 user ids in each container' in await start(with_range, '--user-ids', 'range')
         assert await append('c') == ['a', 'b', 'c']
         assert 'denied' in (await pods.script('cat /v/db/rows', 'other', **mounted({'runAsUser': 5}, v=claim)))[0]
         await pods.create('large', 'true', **secured(runAsUser=100_000))

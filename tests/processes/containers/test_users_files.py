@@ -65,7 +65,7 @@ def site(request, tmp_path_factory):
         flags = ('--stores=1', '--nodes=1', '--image-sources=catalogue,registry')
         try:
             printed = kctl('cluster', 'up', f'--port-base={base}', f'--sandbox={sandbox}', *flags)
-            assert ('65536 for each container' in printed) == (request.param == 'range'), printed
+            assert ('65536 user ids in each container' in printed) == (request.param == 'range'), printed
             yield SimpleNamespace(kctl=kctl, path=machine.path, data=folder / 'home/.kubeling')
         finally:
             kctl('cluster', 'down')

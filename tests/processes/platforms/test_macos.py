@@ -35,7 +35,7 @@ def test_a_cluster_has_simulated_pods_and_says_so(tmp_path):
             assert 'holds all objects' in mac.python('-c', EACH, 'cluster status', 'backup first.backup')
         finally:
             stopped = mac.kctl('cluster down --all')
-    assert 'supervisor stopped' in stopped
+    assert 'The cluster has stopped.' in stopped
     assert 'is deleted' in mac.kctl('cluster delete --yes')
 
 

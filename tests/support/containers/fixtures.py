@@ -79,7 +79,7 @@ class Pods(World):
         self.machine = machine
         self.registry = registry
         self.is_traced = TRACED_ROW_START in machine.printed
-        self.single_user = 'one for each container' in machine.printed and not self.is_traced
+        self.single_user = 'a single user id in each container' in machine.printed and not self.is_traced
 
     async def create(self, name, *command, image='shell', **spec):
         return await super().create(name, *command, image=image if '/' in image else self.registry.image(image), **spec)

@@ -8,7 +8,7 @@ Irreversible: nothing is deleted. The old store, keys and volumes are kept.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -16,8 +16,10 @@ from kcore.env import Env
 from kcore.meta.objects import Obj, key_of
 from kcore.tasks import BadSetting
 from knode.images.door.directories import remove_tree
+from knode.images.door.stored import Records
 from knode.localvolumes import operations, ownership
 from knode.localvolumes.store import VolumeStore, stream_operation
+from knode.node.errors import ImageError
 from knode.node.linux.userns import UserIdMode
 from kstore.ops import backup
 from kubeling.cluster import release
@@ -98,6 +100,9 @@ async def restore(file: Path, passphrase: str, data: Path, options: RestoreOptio
     lost = _shared_with_machine(saved)
     if lost and not _shared_with_machine(layout):
         done.notes.append(f'The original had {" ".join(lost)}. Give these options again if you need them.')
+    if lacking := _lacking(unpacked.images, layout, env):
+        how = 'Once the cluster runs, give `kctl image load` their names or archives, or build them again.'
+        done.notes += [f'The nodes lack these images: {", ".join(lacking)}.', how]
     done.notes += waiting.notes()
     if roster is not None and (others := sorted(roster.servers.keys() - {*relocation.nodes, *waiting.by_node})):
         done.notes.append(f'Once it runs, `kctl machines remove NAME --force` frees the pods of {", ".join(others)}.')
@@ -114,6 +119,18 @@ async def _check_namesake(layout: Layout, roster: Roster, env: Env) -> list[str]
     if await trust.runs_node((server.ip, port), name, roster.authority, env):
         raise ClusterError(f'{name} still runs at {server.ip}; stop it, or give this machine another --name.')
     return [f'This machine takes the place of {name} at {server.ip}, and starts its pods. Make sure that one is off.']
+
+
+def _lacking(images: Sequence[str], layout: Layout, env: Env) -> list[str]:
+    """Those of the images that one of this directory's nodes does not have."""
+    everywhere = set(images)
+    for n in range(1, layout.settings.nodes + 1):
+        try:
+            stored = Records(env, layout.data / 'images', layout.node_name(n)).stored()
+        except ImageError:  # the node will set the damaged record aside, and its image is unknown
+            stored = []
+        everywhere &= {tag for image in stored for tag in image.tags}
+    return [image for image in images if image not in everywhere]
 
 
 def _shared_with_machine(layout: Layout) -> list[str]:
@@ -180,6 +197,7 @@ class _Unpacked:
         self._ids: UserIdMode | None = None
         self.snapshot = data / 'run' / 'restore.snapshot'
         self.notes: list[str] = []
+        self.images: list[str] = []
         env.disk.mkdir(self.snapshot.parent)
         self.close()  # what a killed restore has left
 
@@ -202,6 +220,8 @@ class _Unpacked:
                 unknown -= names
                 if self._options.volumes and not names & self._options.leave:
                     await self._unpack(volume, part, layout)
+            elif 'image' in part.about:
+                self.images.append(str(part.about['image']))
             else:
                 self.notes.append(str(part.about.get('text')))
         if unknown:
@@ -318,7 +338,10 @@ def _set_aside(layout: Layout, here: Layout | None, env: Env) -> list[str]:
             env.disk.mkdir(kept)
             env.disk.replace(kept / name, env.disk.read(layout.data / name))
     stores = [here.store_data(n).name for n in range(1, here.settings.stores + 1)] if here else []
-    return [f'What was replaced stays in {layout.data}: {", ".join([kept.name, *stores])}.'] * env.disk.exists(kept)
+    if not env.disk.exists(kept):
+        return []
+    folders = ', '.join([kept.name, *stores])
+    return [f'The earlier keys and objects stay in these folders of {layout.data}, until you delete them: {folders}.']
 
 
 async def _stream(chunks: Iterator[bytes]) -> AsyncIterator[bytes]:

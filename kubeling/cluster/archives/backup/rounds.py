@@ -68,7 +68,7 @@ def _back_up(layout: Layout, env: Env, errors: list[str]) -> None:
     passphrase = passphrase_of(layout, env)
     file = Path(layout.settings.backup_dir, default_name(layout, env))
     saved = save(layout, file, passphrase, env)
-    log.info('backup written', file=str(file), volumes=saved.volumes, notes=saved.notes)
+    log.info('backup written', file=str(file), volumes=saved.volumes, notes=saved.notes, images=saved.images)
     errors += saved.missing
     with _noting(errors):
         _rotate(layout, file, env, complete=not saved.missing)

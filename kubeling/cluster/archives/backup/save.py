@@ -35,6 +35,8 @@ class Saved:
     """Messages about data that are missing from the backup, or that changed while they were read."""
     notes: list[str] = field(default_factory=list)
     """Warnings that `kctl backup` and `kctl restore` print."""
+    images: list[str] = field(default_factory=list)
+    """The images that were built or loaded. No backup holds them, and no registry may have them."""
 
 
 def default_name(layout: Layout, env: Env) -> str:
@@ -62,6 +64,9 @@ def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool
         saved = _save_volumes(layout, writer, env) if volumes else Saved()
         for sentence in (*saved.missing, *saved.notes):
             writer.begin({'kind': 'note', 'text': sentence[:NOTE_CHARS_MAX]})
+            writer.end({})
+        for image in saved.images:
+            writer.begin({'kind': 'note', 'text': f'It does not hold the image {image}.', 'image': image})
             writer.end({})
     return saved
 
@@ -102,5 +107,5 @@ def _save_volumes(layout: Layout, writer: Writer, env: Env) -> Saved:
                 saved.missing.append(f'Volume {volume} is not in the backup: {outcome["error"]}')
         saved.missing += [f'Volume {name} is not in the backup: it has no LocalVolume' for name in fleet.unlisted]
         saved.notes += [f'The hand-made volume {one} needs a file backup of your own.' for one in fleet.hand_made]
-        saved.notes += [f'A new machine needs `kctl image load` for {name}.' for name in fleet.loaded_images()]
+        saved.images = fleet.loaded_images()
     return saved

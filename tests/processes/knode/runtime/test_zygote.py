@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from kcore.env import Env
@@ -18,6 +20,13 @@ async def test_the_zygote_finds_newuidmap_on_the_agents_path_and_logs_why_it_die
     monkeypatch.setenv('PATH', str(tmp_path))
     zygote = Zygote(Env.real())
     zygote.ids = UserIdMode.RANGE
-    with pytest.raises(ShimError, match='the zygote cannot be started'):
+    with pytest.raises(ShimError, match='helper process for starting pods has failed'):
         await zygote.probe()
     assert 'newuidmap: no range' in capfd.readouterr().err
+
+
+async def test_a_zygote_that_is_too_slow_blames_the_busy_machine(monkeypatch):
+    monkeypatch.setattr('knode.runtime.zygote.FORK_TIMEOUT_S', 0)
+    monkeypatch.setattr(Zygote, '_start', lambda _: asyncio.Event().wait())
+    with pytest.raises(ShimError, match='the machine may be too busy'):
+        await Zygote(Env.real()).probe()

@@ -18,7 +18,7 @@ def test_a_base_is_pulled_once_from_a_mirror_and_a_built_image_is_found_by_its_n
         mirror.content.image('lib', '1', [[Entry('pulled', b'1')]], config={'Env': ['A=1']})
         flags = '--registry-mirror', f'127.0.0.1:1=http://{mirror.address}', '--platform', 'linux/amd64'
         log = project.run(*project.words('FROM 127.0.0.1:1/lib:1\nWORKDIR /$A', *flags, '-t', 'own', '--iidfile', 'id'))
-    assert 'only in the cache' in log
+    assert 'the image stays local' in log
     assert len(list(project.cache.glob('v1/trees-*/*'))) == 1  # the last layer is unpacked when a build needs it
     text = 'FROM own\nCOPY --from=127.0.0.1:1/lib:1 pulled copied'
     project.run(*project.words(text, *flags, '-o', 'out'))

@@ -15,6 +15,7 @@ from kctl.verbs.lib.suggestions import HABITS, AdvisingGroup
 def said(capfd, monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)  # the checkout may hold the cluster of ./scripts/up
     monkeypatch.setenv('KUBECONFIG', '/none')
+    monkeypatch.setenv('XDG_CACHE_HOME', str(tmp_path))
 
     def run(line):
         assert main(line.split()) == 1
@@ -43,9 +44,9 @@ def test_a_wrong_word_gets_the_right_commands_and_no_dangerous_one(said, line, c
 
 @pytest.mark.parametrize(
     ('line', 'advice'),
-    [('image load nginx:1.27', 'docker save nginx:1.27 | kctl image load'), ('load docker-image a', 'docker save')],
+    [('image load app:1', '`kctl image build -t app:1 DIRECTORY`'), ('load docker-image a', '`kctl image load`')],
 )
-def test_the_name_of_an_image_is_answered_with_the_pipe_that_loads_it(said, line, advice):
+def test_the_name_of_an_image_is_answered_with_commands_that_need_no_docker(said, line, advice):
     assert advice in said(line)
 
 

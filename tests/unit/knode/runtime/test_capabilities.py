@@ -57,7 +57,7 @@ def test_a_machine_without_user_namespaces_names_a_lasting_remedy_for_each_cause
     found = rows(None, NO_NAMESPACE, NOT_FOR_USER, **settings)
     assert found['images'] == ('stand-ins only (the kernel gives user 1000 no user namespace)', remedy)
     assert found['network'] == ("the machine's (no user namespace)", remedy)
-    assert found['users'] == ("only the agent's", remedy)
+    assert found['users'] == ("only the user id of the node's agent", remedy)
 
 
 def test_the_remedy_for_images_fits_the_reason():
@@ -114,8 +114,8 @@ def test_a_kernel_without_the_newer_mount_calls_isolates_nothing(monkeypatch):
 def test_a_user_with_a_single_id_is_shown_the_command_that_gives_more(monkeypatch, tool, ranges, remedy):
     monkeypatch.setattr('shutil.which', lambda name: tool)
     monkeypatch.setattr(capabilities, 'subordinate_ranges', lambda path: ranges)
-    assert rows(UserIdMode.SINGLE)['users'] == ('one for each container', remedy)
-    assert rows(UserIdMode.RANGE)['users'] == ('65536 for each container', '')
+    assert rows(UserIdMode.SINGLE)['users'] == ('a single user id in each container', remedy)
+    assert rows(UserIdMode.RANGE)['users'] == ('65536 user ids in each container', '')
 
 
 def test_low_ports_are_listed_only_while_the_kernel_restricts_them():

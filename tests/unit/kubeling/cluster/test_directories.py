@@ -210,3 +210,15 @@ def test_the_lists_of_gaps_are_deleted_with_their_cluster_and_namesakes_stay(tmp
         file.parent.mkdir(parents=True)
         file.touch()
     assert remove(tmp_path, ENV) == ['manager-9']
+
+
+def test_a_stopped_cluster_is_listed_from_elsewhere_until_it_is_deleted(kctl, data, monkeypatch):
+    assert kctl('cluster up --stores 1').flags
+    monkeypatch.chdir('/')
+    [row] = [line for line in kctl('cluster list').out.splitlines() if str(data) in line]
+    assert row.split()[2:] == ['-', '-', 'stopped', str(data)]
+    for verb in ('cluster status', 'cluster down', f'backup {data}/b'):
+        done = kctl(f'{verb} --data-dir {data}')
+        assert f'cluster up --data-dir {data}` starts it' in done.out + done.err
+    kctl(f'cluster delete --yes --data-dir {data}')
+    assert str(data) not in kctl('cluster list').out

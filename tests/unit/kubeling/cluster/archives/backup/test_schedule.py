@@ -85,7 +85,7 @@ def test_incomplete_backups_are_reported_and_displace_no_complete_one(layout, en
     incomplete = [back_up(layout, env) for _ in range(3)]
     assert listed(layout.settings.backup_dir) == {*complete, *incomplete[1:]}
     assert Journal.load(layout, env).summary(env.clock.now) == (
-        f'The last complete backup is 72.0 hours old: {complete[1]}. '
+        f'The last complete backup is 3d old: {complete[1]}. '
         'The last scheduled backup failed: Volume v is not in the backup.'
     )
 
@@ -123,7 +123,7 @@ def test_torn_backups_are_reported_and_displace_no_whole_one(layout, env, monkey
     torn = [back_up(layout, env) for _ in range(3)]
     assert listed(layout.settings.backup_dir) == {whole, *torn[1:]}
     summary = Journal.load(layout, env).summary(env.clock.now)
-    assert f'72.0 hours old: {whole}. The last scheduled backup failed: Volume v changed while it was read' in summary
+    assert f'3d old: {whole}. The last scheduled backup failed: Volume v changed while it was read' in summary
 
 
 def test_a_backup_whose_volumes_the_api_has_not_listed_displaces_no_whole_one(layout, env, monkeypatch):

@@ -1,0 +1,68 @@
+"""`kctl cluster list`: the clusters that run on this machine, and the user's stopped ones."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+from typing import NamedTuple
+
+from kcore.env import Env
+from kcore.meta.times import human_duration
+from kubeling.cluster.container import record
+from kubeling.cluster.directory import known, started, supervisors
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings.layout import CONTAINER_FILE, Layout
+
+
+class Row(NamedTuple):
+    name: str
+    server: str
+    pid: str
+    age: str
+    state: str
+    data: str
+
+
+HEADER = tuple(field.upper() for field in Row._fields)
+
+
+def rows(env: Env, say: Callable[[str], None]) -> list[Row]:
+    """The running clusters, and then the others. `say` gets the reason for each unknown state."""
+    running = supervisors.everywhere(env)
+    others = {*started.directories(env), *known.directories(env)} - {one.data for one in running}
+    found = [_of_supervisor(one, env) for one in running]
+    found += [_of_directory(data, env, say) for data in sorted(others) if _has_cluster(data)]
+    return sorted(found, key=lambda row: (row.state != 'running', row))
+
+
+def _has_cluster(data: Path) -> bool:
+    return any(os.path.exists(data / name) for name in ('cluster.json', CONTAINER_FILE))
+
+
+def _of_supervisor(one: supervisors.Running, env: Env) -> Row:
+    layout = one.layout(env)
+    name = layout.context if one.name == supervisors.SUPERVISOR else f'{layout.context} ({one.name})'
+    where = f'{one.data} (deleted)' if one.deleted else str(one.data)
+    return Row(
+        name, layout.user_urls()[0], str(one.process.pid), _age(one.process.create_time(), env), 'running', where
+    )
+
+
+def _of_directory(data: Path, env: Env, say: Callable[[str], None]) -> Row:
+    """The row of a cluster without a supervisor on this machine. It may run in a container."""
+    layout = Layout.load_or_default(data, env)
+    row = Row(layout.context, layout.user_urls()[0], '-', '-', 'stopped', str(data))
+    try:
+        container = record.load(data, env)
+        if container and container.is_running():
+            age = _age((data / CONTAINER_FILE).stat().st_mtime, env)
+            return row._replace(pid=container.program, age=age, state='running')
+    except ClusterError as e:
+        say(f'! {data}: {e}')
+        return row._replace(state='unknown')
+    return row
+
+
+def _age(since: float, env: Env) -> str:
+    return human_duration(env.clock.wall().timestamp() - since)
