@@ -146,6 +146,13 @@ class SimulatedDriver:
         states = (attempt.state for attempt in self._attempts(uid).values())
         return next((state.spec for state in states if state.spec.name == name and state.record.running), None)
 
+    def end(self, uid: str, name: str, code: int) -> None:
+        """Let a pod's container exit, if it runs. `code` is the exit code, or a negated signal."""
+        number = max(0, -code)
+        for attempt in self._attempts(uid).values():
+            if attempt.state.spec.name == name:
+                attempt.finish(128 + number if number else code, number)
+
     def observe(self, handle: Handle) -> tuple[ContainerRecord, ...]:
         return tuple(sorted((a.state.record for a in self._attempts(handle.uid).values()), key=lambda r: r.attempt))
 

@@ -45,6 +45,9 @@ class Node(Machine):
         """The description of a simulated pod's container, if that runs here."""
         return None
 
+    def _end_container(self, uid: str, name: str, code: int) -> None:
+        """Let a simulated pod's container exit, if that runs here."""
+
 
 class SimulatedNode(Node):
     def __init__(self, world: World, name: str, saved: SavedNode) -> None:
@@ -69,6 +72,9 @@ class SimulatedNode(Node):
 
     def _container(self, uid: str, name: str) -> ContainerSpec | None:
         return self._machine.driver.running(uid, name)
+
+    def _end_container(self, uid: str, name: str, code: int) -> None:
+        self._machine.driver.end(uid, name, code)
 
     def _relocatable(self, member: tarfile.TarInfo) -> tarfile.TarInfo:
         if member.issym() and member.linkname.startswith(f'{self._config.data_dir}/'):

@@ -50,9 +50,11 @@ def _of_supervisor(one: supervisors.Running, env: Env) -> Row:
 
 
 def _of_directory(data: Path, env: Env, say: Callable[[str], None]) -> Row:
-    """The row of a cluster without a supervisor on this machine. It may run in a container."""
+    """The row of a cluster that has no claim here. It may run in a container, or in another network namespace."""
     layout = Layout.load_or_default(data, env)
     row = Row(layout.context, layout.user_urls()[0], '-', '-', 'stopped', str(data))
+    if process := next(iter(supervisors.of(layout, env).values()), None):
+        return row._replace(pid=str(process.pid), age=_age(process.create_time(), env), state='running')
     try:
         container = record.load(data, env)
         if container and container.is_running():

@@ -224,4 +224,4 @@ def elsewhere(env: Env) -> str:
     found = sorted({str(one.data) for one in supervisors.everywhere(env)})
     if not found:
         return '; `kctl cluster up` starts one, and `kctl cluster list` shows those in other directories'
-    return f'; name its directory with --data-dir: {", ".join(found)}'
+    return f'; name its directory with --data-dir: {", ".join(found)}, or a stopped one of `kctl cluster list`'

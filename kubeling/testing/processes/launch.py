@@ -10,7 +10,17 @@ from pathlib import Path
 from typing import Any
 
 from kapi.backends import Endpoint, EndpointUnknown
-from kcore.meta.objects import Obj, annotations_of, controller_of, is_pod_ready, labels_of, name_of, spec_of, uid_of
+from kcore.meta.objects import (
+    Obj,
+    annotations_of,
+    controller_of,
+    is_pod_finished,
+    is_pod_ready,
+    labels_of,
+    name_of,
+    spec_of,
+    uid_of,
+)
 from kcore.meta.selectors import from_labels
 from kcore.meta.times import parse_time
 from knode.runtime.driver import ContainerSpec
@@ -41,8 +51,8 @@ def parse(given: Mapping[str, Any], service_account: str) -> Options:
         raise UsageError(f"time must be 'virtual' or 'real', not {options.time!r}")
     if options.as_pod and service_account:
         raise UsageError('run() takes as_pod or service_account, because a pod has its own account')
-    if (options.container or options.pod_args) and not options.as_pod:
-        raise UsageError('container and pod_args need as_pod')
+    if (options.container or options.pod_args or options.restart) and not options.as_pod:
+        raise UsageError('container, pod_args and restart need as_pod')
     return options
 
 
@@ -58,6 +68,8 @@ class _Pods:
         if not (self._kind == 'Pod' or {'selector', 'template'} <= spec_of(owner).keys()):
             raise UsageError(f'as_pod takes a pod, or a workload such as a Deployment, not {options.as_pod!r}')
         self.namespace: str = owner['metadata']['namespace']
+        self._restarting = ''
+        """The uid of the pod in which the command has last exited."""
 
     def all(self) -> list[Obj]:
         """The pod, or those that the workload controls. Its selector can also match an operator's own children."""
@@ -79,13 +91,24 @@ class _Pods:
         return next(containers[name] for name in names if name in containers)
 
     def _running(self) -> tuple[Obj, ContainerSpec] | None:
-        for pod in sorted(self.all(), key=lambda pod: pod['metadata']['creationTimestamp'], reverse=True):
+        pods = [pod for pod in self.all() if not pod['metadata'].get('deletionTimestamp')]
+        # While its own pod may restart the container, the command does not move to another replica.
+        own = [pod for pod in pods if uid_of(pod) == self._restarting and not is_pod_finished(pod)]
+        for pod in sorted(own or pods, key=lambda pod: pod['metadata']['creationTimestamp'], reverse=True):
             name = self.container(pod)['name']
             node = self._parts.nodes.get(pod['spec'].get('nodeName', ''))
-            spec = node._container(uid_of(pod), name) if node else None
-            if spec and not pod['metadata'].get('deletionTimestamp'):
+            if node and (spec := node._container(uid_of(pod), name)):
                 return pod, spec
         return None
+
+    def note_exit(self, pod: Obj, code: int) -> None:
+        """End the command's container with its code, so that the node agent applies the restart policy."""
+        self._restarting = uid_of(pod)
+        if node := self._parts.nodes.get(pod['spec']['nodeName']):
+            node._end_container(uid_of(pod), self.container(pod)['name'], code)
+
+    async def can_start(self) -> None:
+        await self._cluster.clock.poll(self._can_serve)
 
     def _can_serve(self) -> bool:
         """Whether the running pod is ready, or has had its time for that, or no Service selects it."""
@@ -103,8 +126,9 @@ class _Pods:
         """Wait for the newest pod whose container runs."""
         clock = self._cluster.clock
         await self._parts.catch_up()  # a fork's nodes write their volumes anew
-        with clock.thawed():
-            await clock.wait(clock.poll(self._can_serve), POD_START_S)
+        if not self._can_serve():
+            with clock.thawed():
+                await clock.wait(self.can_start(), POD_START_S)
         found = self._running()
         if found is None:
             cause = await self._cluster._diagnose()
@@ -146,7 +170,7 @@ class Launch:
                 raise EndpointUnknown(f'connection refused: {self.argv[0]} does not listen at port {endpoint.port}')
             return address
 
-        process = Process(prepare, self.options, cluster.clock, cluster._ledger)
+        process = Process(prepare, self.options, cluster.clock, cluster._ledger, pods if self.options.restart else None)
         detours = cluster._parts.api.server.transport.detours
         detours.append(detour)
         cluster._outputs.append(process._diagnosis)

@@ -11,8 +11,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from operator import attrgetter
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple, Protocol
 
+from kcore import tasks
 from kcore.meta.objects import Obj
 from kubeling.cluster.settings.layout import LOCALHOST
 from kubeling.guard.own import Endpoint
@@ -36,6 +37,7 @@ STOP_S = 10.0
 """The time that a program or a blocking function has to end."""
 LOG_TAIL_LINES = 20
 _SEARCHED_LINES = 200
+RESTART = "If it relies on its pod's restartPolicy, add restart=True."
 
 
 class LogLine(NamedTuple):
@@ -59,6 +61,7 @@ class Options:
     echo: bool = True
     env: Mapping[str, str] | None = None
     cwd: str | os.PathLike[str] | None = None
+    restart: bool = False
 
 
 class Start(NamedTuple):
@@ -69,10 +72,26 @@ class Start(NamedTuple):
     pod: Obj | None = None
 
 
+class Restarter(Protocol):
+    """The pods whose restart policy a process follows."""
+
+    def note_exit(self, pod: Obj, code: int) -> None: ...
+
+    async def can_start(self) -> None:
+        """Wait until the container runs again, or that of a pod which has replaced it."""
+
+
 class Process:
     """A command that `cluster.run` has started with `as_pod` or `time`."""
 
-    def __init__(self, prepare: Callable[[], Awaitable[Start]], options: Options, clock: Clock, ledger: Ledger) -> None:
+    def __init__(
+        self,
+        prepare: Callable[[], Awaitable[Start]],
+        options: Options,
+        clock: Clock,
+        ledger: Ledger,
+        restarter: Restarter | None,
+    ) -> None:
         self.log: Tail[LogLine] = Tail(attrgetter('text'))
         """Its standard output and error, of all starts."""
         self.limits: list[str] = []
@@ -87,6 +106,8 @@ class Process:
         self._slack_s = seconds(options.timer_slack)
         self._clock = clock
         self._ledger = ledger
+        self._restarter = restarter
+        self._restarts: set[asyncio.Task[None]] = set()
         self._start: Start
         self._execution: Execution
         self._is_ending = False
@@ -126,15 +147,21 @@ class Process:
         return self._execution.bound.get(port) if self.pod and self._execution.traced else (LOCALHOST, port)
 
     def kill(self) -> None:
-        """Send SIGKILL at once."""
+        """Send SIGKILL at once. With the option `restart`, its pod counts that as a crash."""
+        if self.running:
+            self._kill()
+            self._follow_policy(-signal.SIGKILL)
+
+    def _kill(self) -> None:
         if self.running:
             self._is_ending = True
             self._execution.kill()
 
     @awaited
     async def stop(self) -> None:
-        """Send SIGTERM, and SIGKILL 10 s later."""
+        """Send SIGTERM, and SIGKILL 10 s later. It then stays stopped, also with the option `restart`."""
         try:
+            await self._cancel_restarts()
             if self.running:
                 self._is_ending = True
                 self._execution.send(signal.SIGTERM)
@@ -146,6 +173,14 @@ class Process:
     @awaited
     async def restart(self) -> None:
         """Kill it if it runs, and start it again. In virtual time this returns when it first waits."""
+        await self._cancel_restarts()
+        await self._begin()
+        await self._execution.started.wait()
+        if self._clock.virtual:
+            await live_loop('virtual time').idle()
+        self._clock.raise_failure()
+
+    async def _begin(self) -> None:
         from kubeling.testing.processes.execution import Execution, Listeners  # noqa: PLC0415 — few tests need it
 
         await self._end()
@@ -161,10 +196,24 @@ class Process:
         self._execution = Execution(self._start.plan, cwd, self._clock, self._slack_s, listeners)
         self._is_ending = False
         self.starts += 1
-        await self._execution.started.wait()
-        if self._clock.virtual:
-            await live_loop('virtual time').idle()
-        self._clock.raise_failure()
+
+    def _follow_policy(self, code: int) -> None:
+        if self._restarter and self.pod:
+            self._restarter.note_exit(self.pod, code)
+            task = tasks.start_detached('restart', self._restart_when_due(self._restarter))
+            self._restarts.add(task)
+            task.add_done_callback(self._restarts.discard)
+
+    async def _restart_when_due(self, restarter: Restarter) -> None:
+        try:
+            await restarter.can_start()
+            await self._begin()
+        except Exception as error:
+            self._clock.fail(error)
+
+    async def _cancel_restarts(self) -> None:
+        while self._restarts:
+            await tasks.stop(self._restarts.pop())
 
     @awaited
     async def wait(self, *, within: Duration = '24h') -> int:
@@ -177,19 +226,20 @@ class Process:
         return execution.returncode
 
     async def _end(self) -> None:
-        self.kill()
+        self._kill()
         if self.starts:
             await self._execution.ended.wait()
 
-    def _described(self, what: str) -> str:
+    def _described(self, what: str, *advice: str) -> str:
         tail = (f'  {line.text}' for line in self.log[-LOG_TAIL_LINES:])
         needs_pod = not self.pod and any(OUTSIDE_A_POD.search(line.text) for line in self.log[-_SEARCHED_LINES:])
         hints = [AS_POD] if needs_pod else []
-        return '\n'.join((f'{" ".join(self._start.plan.argv)} {what}', *self.limits, *tail, *hints))
+        return '\n'.join((f'{" ".join(self._start.plan.argv)} {what}', *self.limits, *tail, *hints, *advice))
 
     def _diagnosis(self) -> str:
         """What a failed wait says about the command; empty if it has printed nothing."""
-        return self._described('printed last:') if self.log else ''
+        starts = f'was started {self.starts} times, and ' if self._restarter and self.starts > 1 else ''
+        return self._described(f'{starts}printed last:') if self.log else ''
 
     def _echo(self, text: str) -> None:
         if self._options.echo:
@@ -215,7 +265,9 @@ class Process:
         elif self._execution.lost_monitor:
             self._clock.fail(ClusterFailed(self._described("was killed, because Kubeling's monitor of it failed")))
         elif not self._is_ending:
-            if code and self._options.check:
-                self._clock.fail(CommandFailed(self._described(f'exited with code {code}')))
+            if code and self._options.check and not self._restarter:
+                hints = [RESTART] if self.pod else []
+                self._clock.fail(CommandFailed(self._described(f'exited with code {code}', *hints)))
+            self._follow_policy(code)
             for listener in self.on_exit:
                 listener(code)

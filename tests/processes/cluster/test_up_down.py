@@ -49,6 +49,7 @@ def test_up_runs_the_example_once_down_leaves_nothing_and_the_next_up_has_its_ob
     assert cluster.processes() == []
     assert not listening('127.0.0.1', cluster.port_base + 3)
     assert 'was stopped already.\nIts data stay' in cluster.down().stderr
+    assert 'is stopped; `' in cluster.kctl('cluster', 'status', f'--data-dir={cluster.data}', check=False).stdout
 
     cluster.up('--example', 'hello')
     assert cluster.get('deployment', 'hello')['metadata']['uid'] == deployment['metadata']['uid']

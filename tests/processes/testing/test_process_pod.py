@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from kubeling.client import ApiError
-from kubeling.testing import Cluster, UsageError
+from kubeling.testing import Cluster, CommandFailed, UsageError
 from tests.support.testing import webhook
-from tests.support.testing.commands import lines, python
+from tests.support.testing.commands import lines, python, seconds_between_lines
 
 pytestmark = pytest.mark.needs('linux')
 
@@ -221,3 +221,77 @@ async def test_a_newer_pod_of_another_workload_with_the_same_labels_is_not_taken
     async with cluster.run(['true'], as_pod='statefulset/session', namespace='system') as process:
         await process.wait()
     assert process.pod['metadata']['name'] == 'session-0'
+
+
+def pod(policy):
+    spec = {'restartPolicy': policy, 'containers': [{'name': 'main', 'image': 'main'}]}
+    return {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': 'p'}, 'spec': spec}
+
+
+async def test_with_restart_it_crashes_with_the_back_off_of_its_own_pod(cluster):
+    await install(cluster)
+    await cluster.patch('deployment/manager', {'spec': {'replicas': 2}}, namespace='system')
+    async with cluster.run(['sh', '-c', 'echo $POD; exit 3'], restart=True, **AS_POD) as process:
+        await cluster.clock.advance('100s')
+        assert seconds_between_lines(process) == pytest.approx([0, 10, 20, 40], abs=2)
+        [name] = set(lines(process))
+        crashing = await cluster.get(f'pod/{name}', namespace='system')
+        [status] = [one for one in crashing['status']['containerStatuses'] if one['name'] == 'manager']
+        assert status['restartCount'] == 4
+        assert status['state']['waiting']['reason'] == 'CrashLoopBackOff'
+        assert status['lastState']['terminated']['exitCode'] == 3
+        await cluster.delete(f'pod/{name}', namespace='system')
+        await cluster.eventually(lambda: lines(process)[-1] != name)
+
+
+@pytest.mark.parametrize(
+    ('policy', 'code', 'starts', 'phase'),
+    [
+        ('Always', 0, 3, 'Running'),
+        ('OnFailure', 1, 3, 'Running'),
+        ('OnFailure', 0, 1, 'Succeeded'),
+        ('Never', 1, 1, 'Failed'),
+    ],
+)
+async def test_the_policy_decides_whether_it_starts_again(cluster, policy, code, starts, phase):
+    await cluster.apply(pod(policy))
+    async with cluster.run(['sh', '-c', f'exit {code}'], as_pod='pod/p', restart=True) as process:
+        await cluster.clock.advance('20s')
+        assert process.starts == starts
+        assert (await cluster.get('pod/p'))['status']['phase'] == phase
+
+
+async def test_with_restart_a_kill_is_a_crash_and_a_stop_lasts(cluster):
+    await cluster.apply(pod('Always'))
+    async with cluster.run(['sleep', '9999'], as_pod='pod/p', restart=True) as process:
+        process.kill()
+        await cluster.eventually(lambda: process.running)
+        process.kill()
+        await process.restart()
+        await cluster.clock.advance('1m')
+        assert process.starts == 3
+        [status] = (await cluster.get('pod/p'))['status']['containerStatuses']
+        assert status['lastState']['terminated']['exitCode'] == 137
+        process.kill()
+        await process.stop()
+        await cluster.clock.advance('5m')
+        assert process.starts == 3
+
+
+async def test_a_frozen_clock_holds_the_back_off(cluster):
+    await cluster.apply(pod('Always'))
+    async with cluster.run(['sh', '-c', 'sleep 5; exit 1'], as_pod='pod/p', restart=True) as process:
+        with cluster.clock.freeze():
+            began = cluster.clock.monotonic()
+            await cluster.clock.advance('15s')
+            assert (process.starts, cluster.clock.monotonic() - began) == (2, pytest.approx(15))
+
+
+async def test_without_restart_a_crash_fails_the_test_and_names_the_option(cluster):
+    await cluster.apply(pod('Always'))
+    with pytest.raises(CommandFailed, match='add restart=True'):
+        async with cluster.run(['false'], as_pod='pod/p') as process:
+            await process.wait()
+    with pytest.raises(UsageError, match='restart need as_pod'):
+        async with cluster.run(['true'], time='virtual', restart=True):
+            pass

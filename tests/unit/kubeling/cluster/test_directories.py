@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 from ipaddress import IPv4Network
 
 import pytest
@@ -10,6 +11,7 @@ from cryptography import x509
 
 from kclient.kubeconfig import load
 from knode.node.linux.userns import UserIdMode
+from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.directory.removal import remove
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import settings
@@ -213,12 +215,13 @@ def test_the_lists_of_gaps_are_deleted_with_their_cluster_and_namesakes_stay(tmp
 
 
 def test_a_stopped_cluster_is_listed_from_elsewhere_until_it_is_deleted(kctl, data, monkeypatch):
-    assert kctl('cluster up --stores 1').flags
+    with exclusive_lock(Layout(data), ENV, starts=True):
+        Layout(data).save(ENV)
     monkeypatch.chdir('/')
     [row] = [line for line in kctl('cluster list').out.splitlines() if str(data) in line]
     assert row.split()[2:] == ['-', '-', 'stopped', str(data)]
-    for verb in ('cluster status', 'cluster down', f'backup {data}/b'):
+    for verb in ('cluster down', f'backup {data}/b'):
         done = kctl(f'{verb} --data-dir {data}')
         assert f'cluster up --data-dir {data}` starts it' in done.out + done.err
-    kctl(f'cluster delete --yes --data-dir {data}')
+    shutil.rmtree(data)
     assert str(data) not in kctl('cluster list').out
