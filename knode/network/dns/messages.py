@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator
+from functools import lru_cache
+from typing import NamedTuple
 
 import dns.exception
 import dns.flags
 import dns.message
+import dns.name
 import dns.opcode
 import dns.rcode
+import dns.rdata
 import dns.rdataclass
 import dns.rdatatype
-import dns.rrset
 
+from knode.network.dns import wire
 from knode.network.dns.zone import TTL_S, Answer, Record
 
 UDP_BYTES = 512
@@ -21,14 +24,23 @@ UDP_BYTES = 512
 UDP_BYTES_MAX = 4096
 """The largest answer by UDP, whatever the client offers. A longer one is truncated, so that the client uses TCP."""
 TCP_BYTES_MAX = 65_535
-RECORD_BYTES_MIN = 14
 TRANSFERS = (dns.rdatatype.AXFR, dns.rdatatype.IXFR)
 """The query types of zone transfers. They are not forwarded: the machine's server may grant them to localhost."""
+CACHED_MAX = 8192
+"""The most names, and data of records, whose encodings are kept."""
+CACHED_CHARS_MAX = 300
+"""Longer data of a record are encoded each time."""
+_RESPONSE = int(dns.flags.QR | dns.flags.RA)
+_AUTHORITATIVE = int(dns.flags.AA)
+_IS_RESPONSE = int(dns.flags.QR)
+_OPCODE = 0x7800
+_ECHOED = _OPCODE | int(dns.flags.RD)
+_IN_TEXT = [dns.name.Name([bytes([byte])]).to_text().lower() for byte in range(256)]
+"""How each byte of a label is written in a name in lower case."""
 
 
-@dataclass(frozen=True, slots=True)
-class Query:
-    message: dns.message.Message
+class Query(NamedTuple):
+    request: wire.Request
     name: str
     """The queried name in lower case, without the trailing dot."""
     type: str
@@ -36,44 +48,35 @@ class Query:
     @property
     def bytes_max(self) -> int:
         """The most bytes that a UDP answer to this query may have."""
-        return min(max(self.message.payload or 0, UDP_BYTES), UDP_BYTES_MAX)
+        return min(max(self.request.udp_bytes or 0, UDP_BYTES), UDP_BYTES_MAX)
 
 
 def parse(data: bytes) -> Query | bytes | None:
     """Parse a query. Returns an error response for an unsupported one, and None for data that gets no answer."""
-    try:
-        message = dns.message.from_wire(data)
-    except dns.exception.DNSException:
+    request = wire.read(data)
+    if request is None or request.flags & _IS_RESPONSE:
         return None
-    if message.flags & dns.flags.QR:
-        return None
-    if message.opcode() != dns.opcode.QUERY:
-        return failure(message, dns.rcode.NOTIMP)
-    if len(message.question) != 1:
-        return failure(message, dns.rcode.FORMERR)
-    question = message.question[0]
-    if question.rdclass != dns.rdataclass.IN or question.rdtype in TRANSFERS:
-        return failure(message, dns.rcode.REFUSED)
-    name = question.name.to_text(omit_final_dot=True).lower()
-    return Query(message, '' if name == '.' else name, dns.rdatatype.to_text(question.rdtype))
+    if request.flags & _OPCODE:
+        return failure(request, dns.rcode.NOTIMP)
+    if not request.name:
+        return failure(request, dns.rcode.FORMERR)
+    if request.class_ != dns.rdataclass.IN or request.type in TRANSFERS:
+        return failure(request, dns.rcode.REFUSED)
+    name = '.'.join([label.decode('latin-1').translate(_IN_TEXT) for label in wire.labels(request.name)])
+    return Query(request, name, _type_text(request.type))
 
 
-def failure(message: dns.message.Message, code: dns.rcode.Rcode = dns.rcode.SERVFAIL) -> bytes:
-    response = _response(message)
-    response.set_rcode(code)
-    return response.to_wire()
+def failure(request: wire.Request, code: int = dns.rcode.SERVFAIL) -> bytes:
+    return wire.response(request, _flags(request) | code, (), UDP_BYTES)
 
 
 def build(query: Query, answer: Answer, authority: Record, bytes_max: int) -> bytes:
     """Encode a response. If it exceeds `bytes_max`, it has the flag TC and the first records that fit."""
-    response = _response(query.message)
-    response.flags |= dns.flags.AA | (dns.flags.TC if answer.is_truncated else 0)
-    response.set_rcode(dns.rcode.from_text(answer.code))
-    too_many = bytes_max // RECORD_BYTES_MIN + 1  # encoding the rest would be wasted
-    response.answer = _sets(answer.records[:too_many])
-    response.additional = _sets(answer.extra[: too_many - len(response.answer)])
-    response.authority = [] if answer.records else _sets([authority])
-    return _wire(response, bytes_max)
+    flags = _flags(query.request) | _AUTHORITATIVE | _code_number(answer.code)
+    if answer.is_truncated:
+        flags |= wire.TRUNCATED
+    sections = (answer.records, () if answer.records else (authority,), answer.extra)
+    return wire.response(query.request, flags, [_encoded(query, records) for records in sections], bytes_max)
 
 
 def fitted(query: Query, data: bytes, bytes_max: int) -> bytes:
@@ -83,29 +86,43 @@ def fitted(query: Query, data: bytes, bytes_max: int) -> bytes:
     try:
         found = dns.message.from_wire(data, one_rr_per_rrset=True)
     except dns.exception.DNSException:
-        return failure(query.message)
-    response = _response(query.message)
-    response.flags = found.flags
-    response.sections[1:] = found.sections[1:]
-    return _wire(response, bytes_max)
+        return failure(query.request)
+    sections = [
+        [(rrset.name.to_digestable(), _after_name(rdata, rrset.ttl)) for rrset in section for rdata in rrset]
+        for section in found.sections[1:]
+    ]
+    return wire.response(query.request, found.flags, sections, bytes_max)
 
 
-def _response(query: dns.message.Message) -> dns.message.Message:
-    """An empty response. It gets no padding, which could exceed the client's limit."""
-    return dns.message.make_response(query, recursion_available=True, pad=0)
+def _flags(request: wire.Request) -> int:
+    return _RESPONSE | (request.flags & _ECHOED)
 
 
-def _sets(records: Sequence[Record]) -> list[dns.rrset.RRset]:
-    """One set for each record, because dnspython truncates only between sets."""
-    return [dns.rrset.from_text(f'{record.name}.', TTL_S, 'IN', record.type, record.data) for record in records]
+def _encoded(query: Query, records: Iterable[Record]) -> Iterator[wire.Encoded]:
+    for record in records:
+        name = query.request.name if record.name == query.name else _name(record.name)
+        encode = _cached_data if len(record.data) <= CACHED_CHARS_MAX else _data
+        yield name, encode(record.type, record.data)
 
 
-def _wire(response: dns.message.Message, bytes_max: int) -> bytes:
-    try:
-        return response.to_wire(max_size=bytes_max)
-    except dns.exception.TooBig:
-        response.flags |= dns.flags.TC  # as in CoreDNS, also if only additional records are lost
-        return response.to_wire(max_size=bytes_max, prefer_truncation=True)
+@lru_cache(CACHED_MAX)
+def _name(text: str) -> bytes:
+    return dns.name.from_text(f'{text}.').to_digestable()
+
+
+def _data(kind: str, text: str) -> bytes:
+    return _after_name(dns.rdata.from_text('IN', kind, text), TTL_S)
+
+
+_cached_data = lru_cache(CACHED_MAX)(_data)
+_type_text = lru_cache(CACHED_MAX)(dns.rdatatype.RdataType.to_text)
+_code_number = lru_cache(CACHED_MAX)(dns.rcode.from_text)
+_CODES = [dns.rcode.to_text(dns.rcode.Rcode.make(number)) for number in range(16)]
+
+
+def _after_name(rdata: dns.rdata.Rdata, ttl_s: int) -> bytes:
+    data = rdata.to_wire() or b''
+    return wire.RECORD.pack(rdata.rdtype, rdata.rdclass, ttl_s, len(data)) + data
 
 
 def question(name: str, kind: str, bytes_max: int = UDP_BYTES) -> bytes:
@@ -130,4 +147,4 @@ def answer_in(data: bytes) -> Answer:
 
 def code(data: bytes) -> str:
     """The response code of an answer, as text."""
-    return dns.rcode.to_text(dns.rcode.Rcode(data[3] & 0x0F))
+    return _CODES[data[3] & 0x0F]

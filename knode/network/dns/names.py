@@ -54,7 +54,7 @@ class Names:
         A name that is rewritten to an external one gets only an `alias`.
         """
         block = self._block(name)
-        asked, _ = _rewritten(block, name)
+        asked, reverts = _rewritten(block, name)
         if asked != name and not is_name(asked):
             return FAILED
         found = self._local(block, asked, kind)
@@ -63,15 +63,12 @@ class Names:
         target = self._local(self._block(found.alias), found.alias, kind) if found.alias else None
         if target:
             found = Answer(records=found.records + target.records)
-        return self.restored(name, found)
+        return _reverted(found, reverts)
 
     def restored(self, name: str, found: Answer) -> Answer:
         """The answer for the name to which a query for `name` was rewritten, as the client gets it."""
         _, reverts = _rewritten(self._block(name), name)
-        if not reverts:
-            return found
-        records, extra = (tuple(reverted(one, reverts) for one in part) for part in (found.records, found.extra))
-        return replace(found, records=records, extra=extra)
+        return _reverted(found, reverts)
 
     def why_only_here(self, name: str, answer: Answer | None) -> Extra | None:
         """Why CoreDNS would fail a query that has got records. answer: that of the method `answer`."""
@@ -108,6 +105,13 @@ class Names:
         if registry:
             return Answer(records=(Record(name, kind, registry),)) if kind == 'A' else NO_DATA
         return found
+
+
+def _reverted(found: Answer, reverts: Sequence[Revert]) -> Answer:
+    if not reverts:
+        return found
+    records, extra = (tuple(reverted(one, reverts) for one in part) for part in (found.records, found.extra))
+    return replace(found, records=records, extra=extra)
 
 
 def _in_hosts(block: Block, name: str, kind: str) -> Answer | None:

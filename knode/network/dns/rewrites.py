@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from knode.network.dns.zone import Record
 
@@ -33,12 +33,12 @@ class Revert:
 
     def apply(self, record: Record) -> Record:
         if self.of_name:
-            record = replace(record, name=self._changed(f'{record.name}.').removesuffix('.'))
+            record = record._replace(name=self._changed(f'{record.name}.').removesuffix('.'))
         if self.of_value and record.type in NAME_IN_DATA:
             words = record.data.split(' ')
             place = NAME_IN_DATA[record.type]
             words[place] = self._changed(words[place])
-            record = replace(record, data=' '.join(words))
+            record = record._replace(data=' '.join(words))
         return record
 
     def _changed(self, name: str) -> str:

@@ -10,7 +10,7 @@ import asyncio
 import socket
 from collections.abc import Callable
 from dataclasses import replace
-from functools import cached_property
+from functools import cache, cached_property
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -66,25 +66,29 @@ class DnsServer:
         self.waiting = Backlog['_Stream']()
         """TCP connections whose buffer may hold a complete query."""
         labels = ('server', 'zone', 'view')
-        self._requests = Counter(
+        requests = Counter(
             'coredns_dns_requests',
             'Counter of DNS requests made per zone, protocol and family.',
             (*labels, 'proto', 'family', 'type'),
             registry=registry,
         )
-        self._responses = Counter(
+        responses = Counter(
             'coredns_dns_responses',
             'Counter of response status codes.',
             (*labels, 'rcode', 'plugin'),
             registry=registry,
         )
-        self._duration = Histogram(
+        duration = Histogram(
             'coredns_dns_request_duration_seconds',
             'Histogram of the time (in seconds) each request took per zone.',
             labels,
             buckets=DURATION_S,
             registry=registry,
         )
+        # Finding a series by its labels takes longer than counting in it.
+        self._requests = cache(requests.labels)
+        self._responses = cache(responses.labels)
+        self._duration = cache(duration.labels)
 
     @cached_property
     def _messages(self) -> ModuleType:
@@ -138,19 +142,19 @@ class DnsServer:
         answer = self.names.answer(query.name, query.type)
         where = ('dns://:53', f'{zone.domain}.' if answer is not None else '.', '')
         counted = query.type if query.type in COUNTED_TYPES else 'other'
-        self._requests.labels(*where, 'tcp' if stream else 'udp', '1', counted).inc()
+        self._requests(*where, 'tcp' if stream else 'udp', '1', counted).inc()
 
         def done(response: bytes, plugin: str) -> None:
             if any(response[ANSWER_COUNT]):
                 self.on_resolved(query.name, answer)
-            self._responses.labels(*where, self._code(response), plugin).inc()
-            self._duration.labels(*where).observe(self._env.clock.monotonic() - began)
+            self._responses(*where, self._code(response), plugin).inc()
+            self._duration(*where).observe(self._env.clock.monotonic() - began)
             reply(response)
 
         if answer is not None and not answer.alias:
             done(self._built(query, answer, stream=stream), 'kubernetes')
         elif self._group is None or not self._may_forward(client):
-            done(self._messages.failure(query.message), 'forward')
+            done(self._messages.failure(query.request), 'forward')
         else:
             task = start(self._group, 'dns question', self._ask(data, query, answer, done, stream=stream))
             self._asking.add(task, client)
@@ -197,7 +201,7 @@ class DnsServer:
             whole = Answer(records=answer.records + target.records, is_truncated=target.is_truncated)
             done(self._built(query, whole, stream=stream), 'kubernetes')
         elif not found:
-            done(self._messages.failure(query.message), 'forward')
+            done(self._messages.failure(query.request), 'forward')
         elif answer is not None:
             target = self.names.restored(query.name, self._messages.answer_in(found))
             done(self._built(query, target, stream=stream), 'forward')

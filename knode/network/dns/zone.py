@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice
+from typing import NamedTuple
 
 from kcore.ip import IPV4, IPV6, IPAddress, IPRange, canonical_address, family_of, parse_ip, within
 from kcore.meta.addresses import cluster_ips
@@ -34,8 +35,7 @@ Code = str
 """A response code, such as NXDOMAIN."""
 
 
-@dataclass(frozen=True, slots=True)
-class Record:
+class Record(NamedTuple):
     name: str
     """The record's name, without the trailing dot."""
     type: str
@@ -76,8 +76,7 @@ class ZoneSources:
     """The cluster's addresses besides loopback ones. Their reverse names are not forwarded."""
 
 
-@dataclass(frozen=True, slots=True)
-class NamedEndpoint:
+class NamedEndpoint(NamedTuple):
     ip: str
     hostname: str
     """The endpoint's DNS label below the name of its Service."""
@@ -292,7 +291,8 @@ def _ports(
             numbers = [0]
         for endpoint in _ready(piece):
             if hostname in (None, endpoint.hostname):
-                yield from ((number, endpoint) for number in numbers[:each_max])
+                for number in numbers[:each_max]:
+                    yield number, endpoint
 
 
 def _pointed_at(name: str) -> IPAddress | None:

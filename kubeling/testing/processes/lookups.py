@@ -34,6 +34,6 @@ def _answer(server: socket.socket, asked: Callable[[str], None]) -> None:
         return
     query = messages.parse(data)
     if isinstance(query, messages.Query):
-        server.sendto(messages.failure(query.message, NXDOMAIN), client)
+        server.sendto(messages.failure(query.request, NXDOMAIN), client)
         if query.type != 'AAAA':  # it comes with a query for the type A
             asked(f'{query.name}:53')

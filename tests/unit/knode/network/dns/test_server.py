@@ -365,13 +365,14 @@ LABEL = st.from_regex(r'[a-z0-9_]([a-z0-9_-]{0,20}[a-z0-9_])?', fullmatch=True)
 @given(st.lists(LABEL, min_size=1, max_size=6), st.sampled_from(['A', 'AAAA', 'SRV', 'PTR', 'TXT', 'CNAME', 'ANY']))
 def test_every_query_in_the_zone_has_an_answer_that_can_be_encoded(labels, kind):
     zone = Zone(SOURCES, 'cluster.local', '127.96.0.10')
-    query = messages.parse(dns.message.make_query('.'.join([*labels, 'cluster.local']), kind).to_wire())
+    asked = dns.message.make_query('.'.join([*labels, 'cluster.local']), kind)
+    query = messages.parse(asked.to_wire())
     assert isinstance(query, messages.Query)
     answer = zone.answer(query.name, query.type)
     assert answer is not None
     wire = messages.build(query, answer, zone.authority(), query.bytes_max)
     assert len(wire) <= query.bytes_max
-    assert dns.message.from_wire(wire).question == query.message.question
+    assert dns.message.from_wire(wire).question == asked.question
 
 
 def test_a_malformed_response_of_another_server_yields_no_records():
@@ -402,7 +403,12 @@ def test_the_cost_of_an_answer_is_linear_in_ports_and_endpoints(kind):
         ports = [{'name': f'p{n}', 'port': n + 1} for n in range(count if kind == 'A' else 1)]
         zone = Zone(replace(SOURCES, slices=lambda key: [piece(count) | {'ports': ports}]), 'cluster.local', '')
         query = messages.parse(dns.message.make_query('many.ns.svc.cluster.local', kind).to_wire())
-        return steps(lambda: messages.build(query, zone.answer(query.name, kind), zone.authority(), 65_535))
+
+        def answer():
+            messages.build(query, zone.answer(query.name, kind), zone.authority(), 65_535)
+
+        answer()  # both sizes find their records' data cached
+        return steps(answer)
 
     assert cost(240) < 5 * cost(60)
 

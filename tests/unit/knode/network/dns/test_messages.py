@@ -1,0 +1,76 @@
+"""Our frames of DNS messages, beside dnspython's."""
+
+from __future__ import annotations
+
+import random
+
+import dns.edns
+import dns.exception
+import dns.flags
+import dns.message
+import dns.name
+import pytest
+
+from knode.network.dns import messages
+from knode.network.dns.zone import Answer, Record
+
+SOA = Record('cluster.local', 'SOA', 'ns.cluster.local. hostmaster.cluster.local. 1 2 3 4 5')
+QUESTION = b'\1a\0\0\1\0\1'
+OPT = b'\0\0\x29\x10\0\0\0\0\0\0\0'
+
+
+def header(*counts):
+    return b'id\1\0' + b''.join(count.to_bytes(2) for count in counts)
+
+
+def test_a_query_is_read_and_echoed_as_dnspython_does_it():
+    rng = random.Random(1)
+    for _ in range(200):
+        name = dns.name.Name([*(rng.randbytes(rng.randint(1, 9)) for _ in range(rng.randint(0, 4))), b''])
+        edns = rng.choice([{}, {'payload': 1232}, {'payload': 700, 'options': [dns.edns.GenericOption(99, b'x')]}])
+        asked = dns.message.make_query(name, rng.choice([1, 28, 33, 999]), flags=rng.choice([0, dns.flags.RD]), **edns)
+        query = messages.parse(asked.to_wire())
+        assert query.name == name.to_text().lower().removesuffix('.')
+        assert query.bytes_max == edns.get('payload', 512)
+        expected = dns.message.make_response(asked, recursion_available=True)
+        expected.set_rcode(2)
+        assert messages.failure(query.request) == expected.to_wire()
+
+
+@pytest.mark.parametrize(
+    'data',
+    [
+        header(1, 0, 0, 0) + QUESTION[:-1],
+        header(1, 0, 0, 0) + QUESTION + b'junk',
+        header(1, 0, 0, 0) + b'\xc0\x0c\0\1\0\1',
+        header(1, 0, 0, 0) + b'\x40' + b'a' * 64 + QUESTION,
+        header(1, 0, 0, 0) + b'\1a' * 125 + b'\2aa' + QUESTION,
+        header(1, 0, 0, 2) + QUESTION + OPT + OPT,
+        header(1, 1, 0, 0) + QUESTION + OPT,
+        header(1, 0, 0, 1) + QUESTION + b'\1a' + OPT,
+        header(1, 0, 0, 1) + QUESTION + OPT[:-1] + b'\x09',
+        header(65535, 65535, 0, 0) + QUESTION,
+    ],
+    ids=range(10),
+)
+def test_what_dnspython_calls_malformed_gets_no_answer(data):
+    with pytest.raises(dns.exception.DNSException):
+        dns.message.from_wire(data)
+    assert messages.parse(data) is None
+
+
+def test_the_longest_name_is_read():
+    assert len(messages.parse(header(1, 0, 0, 0) + b'\1a' * 126 + QUESTION).name) == 253
+
+
+def test_names_stay_right_beyond_the_reach_of_pointers():
+    hosts = [f'pod-{n}.web.ns.svc.cluster.local' for n in range(450)]
+    name = 'web.ns.svc.cluster.local'
+    records = tuple(Record(name, 'SRV', f'0 1 80 {host}.') for host in hosts)
+    extra = tuple(Record(host, kind, ip) for host in hosts for kind, ip in (('A', '10.0.0.1'), ('AAAA', 'fd00::1')))
+    query = messages.parse(dns.message.make_query(name.upper(), 'SRV').to_wire())
+    data = messages.build(query, Answer(records=records, extra=extra), SOA, 65_535)
+    found = dns.message.from_wire(data, one_rr_per_rrset=True)
+    assert [rrset.to_text().lower() for rrset in (*found.answer, *found.additional)] == [
+        f'{record.name}. 5 IN {record.type} {record.data}'.lower() for record in (*records, *extra)
+    ]
