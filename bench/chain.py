@@ -126,7 +126,9 @@ class Tls:
 
     def __init__(self, der: bytes) -> None:
         self._der = der
-        self._sslobj = SimpleNamespace(get_verified_chain=list)  # the server asks it for intermediate CAs
+
+    def get_verified_chain(self) -> list[bytes]:
+        return []
 
     def getpeercert(self, binary: bool) -> bytes:
         return self._der

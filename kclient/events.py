@@ -377,7 +377,7 @@ class EventRecorder:
 
     async def _flush(self) -> None:
         try:
-            with contextlib.suppress(TimeoutError):  # Python before 3.11.3 lets out our own cancellation instead
+            with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(FLUSH_S):
                     await self._send_waiting()
         finally:

@@ -134,8 +134,7 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready, site: Site, *, dra
                 except asyncio.CancelledError:
                     has_failed = running.done() or running.cancelling()  # then it is the group that cancels
                     if drains and not has_failed:
-                        # In a task that is being cancelled, `asyncio.timeout` of Python 3.11.2 raises no TimeoutError.
-                        await start(group, 'shutdown', shut_down(member, stop_listening=listeners.close))
+                        await shut_down(member, stop_listening=listeners.close)
                     raise
     finally:
         await member.close()

@@ -4,9 +4,8 @@
 
 KUBELING_VENV names another directory than `.venv`, absolute or relative to the checkout.
 
-Needs nothing but Python's standard library, and says in one sentence what is wrong when even that is not enough:
-it must therefore parse under any Python 3. The checkout is put on the path by a `.pth` file instead of an editable
-install: nothing has to be built, so nothing unlocked has to be fetched.
+`_python.sh` chooses the interpreter, and this file needs only its standard library. The checkout is put on the path
+by a `.pth` file instead of an editable install: nothing has to be built, so nothing unlocked has to be fetched.
 """
 
 import fcntl
@@ -22,12 +21,8 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 VENV = os.path.normpath(os.path.join(ROOT, os.environ.get('KUBELING_VENV') or '.venv'))
 BIN = os.path.join(VENV, 'bin')
 PYTHON = os.path.join(BIN, 'python')
-OLDEST = (3, 11)
-NEWEST = (3, 14)
 OLDEST_GLIBC = (2, 28)
-SUPPORTED = 'CPython %d.%d to %d.%d on macOS, and on Linux with glibc %d.%d or newer, on x86_64 or aarch64' % (
-    OLDEST + NEWEST + OLDEST_GLIBC
-)
+SUPPORTED = 'CPython on macOS, and on Linux with glibc %d.%d or newer, on x86_64 or aarch64' % OLDEST_GLIBC
 SELDOM_IMPORTED = (
     'site-packages/(.*/tests|fontTools|kubernetes(_asyncio)?|matplotlib|mypyc?|numpy|PIL|playwright|setuptools)/'
 )
@@ -134,23 +129,24 @@ def install(lock, stamp):
     folder = os.path.basename(VENV)
     other = unsupported()
     if other:
-        sys.stderr.write('! Kubeling supports %s, and this is %s.\n' % (SUPPORTED, other))
+        sys.stderr.write(f'! Kubeling supports {SUPPORTED}, and this is {other}.\n')
         sys.stderr.write('! pip may need compilers for C++ and Rust; see docs/start/install.md.\n')
-    sys.stderr.write('· installing what %s lists into %s (first time only, up to a minute) … ' % (name, folder))
+    sys.stderr.write(f'· installing what {name} lists into {folder} (first time only, up to a minute) … ')
     sys.stderr.flush()
     began = time.time()
-    if not os.path.exists(PYTHON) or subprocess.call([PYTHON, '-c', 'import pip'], stderr=subprocess.DEVNULL):
-        for stale in os.listdir(BIN) if os.path.isdir(BIN) else ():  # links to an interpreter that has gone
+    usable = f'import pip, sys; sys.exit(sys.version_info[:2] != {sys.version_info[:2]!r})'
+    if not os.path.exists(PYTHON) or subprocess.call([PYTHON, '-c', usable], stderr=subprocess.DEVNULL):
+        for stale in os.listdir(BIN) if os.path.isdir(BIN) else ():  # links to an interpreter that is gone or older
             if stale.startswith('python'):
                 os.remove(os.path.join(BIN, stale))
         run(
-            [sys.executable, '-m', 'venv', VENV],
-            'making %s (on Debian, is the package python3-venv installed?)' % folder,
+            [os.path.realpath(sys.executable), '-m', 'venv', VENV],  # pods' users may not follow a link in a home
+            f'making {folder} (a Python of Debian needs its package python3-venv)',
         )
     # With PYTHONDONTWRITEBYTECODE set, every start would compile what is left out here.
     compile_all = [PYTHON, '-m', 'compileall', '-qq', '-x', SELDOM_IMPORTED]
     packages = [os.path.dirname(found) for found in glob.glob(os.path.join(glob.escape(ROOT), 'k*', '__init__.py'))]
-    with subprocess.Popen(compile_all + [os.path.join(ROOT, 'scripts')] + packages):  # pip leaves the other cores idle
+    with subprocess.Popen([*compile_all, os.path.join(ROOT, 'scripts'), *packages]):  # pip leaves the other cores idle
         run(
             # The lock is complete. Without --no-deps pip also resolves requirements with extras (`httpx2[http2]`) on
             # its own, picks a newer release than the locked one and refuses it, since the lock has no hash of it.
@@ -162,7 +158,7 @@ def install(lock, stamp):
     site = subprocess.check_output([PYTHON, '-c', 'import sysconfig; print(sysconfig.get_path("purelib"))'])
     site = os.fsdecode(site).strip()
     link(site, BIN)
-    subprocess.call(compile_all + ['-j0', site])  # pip would compile on one core
+    subprocess.call([*compile_all, '-j0', site])  # pip would compile on one core
     with open(stamp, 'w') as f:
         f.write(digest(lock))
     sys.stderr.write('%.1f s\n' % (time.time() - began))
@@ -181,12 +177,9 @@ def ensure(option):
 
 
 def main(argv):
-    if not OLDEST <= sys.version_info[:2] <= NEWEST:
-        found = (sys.executable,) + sys.version_info[:2]
-        fail('needs Python %d.%d to %d.%d, and %s is %d.%d.' % (OLDEST + NEWEST + found))
     option = argv.pop(0) if argv and argv[0] in LOCKS else ''
     ensure(option)
-    os.execv(PYTHON, [PYTHON] + argv)
+    os.execv(PYTHON, [PYTHON, *argv])
 
 
 if __name__ == '__main__':

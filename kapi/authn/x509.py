@@ -121,10 +121,10 @@ class Certificates:
 
     def _chain(self, tls: ssl.SSLObject, leaf: bytes) -> Chain:
         """The verified chain. A resumed session of TLS 1.2 has none, so that of its first handshake is remembered."""
-        verified = tls._sslobj.get_verified_chain()  # type: ignore[attr-defined]  # public only from 3.13 on
+        verified = tls.get_verified_chain()
         if not verified:
             return self._chains.get(leaf, (leaf,))
-        chain = (leaf, *(ssl.PEM_cert_to_DER_cert(link.public_bytes()) for link in verified[1:-1]))
+        chain = (leaf, *verified[1:-1])
         if len(chain) > 1:
             if len(self._chains) >= PEERS_MAX:
                 self._chains.pop(next(iter(self._chains)))

@@ -119,7 +119,7 @@ class Level:
             raise FlowControlRefusal(
                 'queue-full', f'the queues of priority level {self.name} hold {self.length_max} requests each'
             )
-        request = Waiting(flow, width, self.turns.loop.create_future(), index, now)
+        request = Waiting(flow, width, asyncio.get_running_loop().create_future(), index, now)
         self.queues[index].append(request)
         self._flows[flow].requests.append(request)
         self._round.join(flow)

@@ -20,7 +20,6 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from functools import cached_property
 from typing import Generic, Protocol, TypeVar
 
 from kcore.network.deadlines import Deadlines
@@ -137,11 +136,6 @@ class LoopBudget:
         self._open = False
         """Whether work has started in this turn, or waits for the next."""
 
-    @cached_property
-    def loop(self) -> asyncio.AbstractEventLoop:
-        """The running event loop. It is cached because each look-up is a system call before Python 3.12."""
-        return asyncio.get_running_loop()
-
     def take(self, *, newcomer: bool = False) -> bool:
         """Claim the right to start one unit of work in this event-loop turn. Returns whether the budget allowed it."""
         if self._places > 0 and not self._line:
@@ -176,7 +170,7 @@ class LoopBudget:
         """Schedule `_next` for the next iteration of the event loop."""
         if not self._open:
             self._open = True
-            self.loop.call_soon(self._next)
+            asyncio.get_running_loop().call_soon(self._next)
 
     def _next(self) -> None:
         """Begin an event-loop turn: renew the budget of work, and let the waiting queues use it."""
@@ -221,7 +215,7 @@ class Line:
         if not self._waiting and self._turns.take():
             self._turns.spend(size)
             return
-        turn: asyncio.Future[None] = self._turns.loop.create_future()
+        turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._waiting.append((turn, size))
         self._turns.join(self)
         await turn

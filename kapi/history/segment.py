@@ -8,10 +8,10 @@ the first query. All methods block, and may be called from several threads.
 from __future__ import annotations
 
 import sqlite3
-import sys
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from compression import zstd
 from contextlib import contextmanager
 from functools import lru_cache
 from pathlib import Path
@@ -22,11 +22,6 @@ import orjson
 
 from kapi.history.records import Record
 from kcore import sqlfile
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
 
 BLOCK_BYTES = 256 * 1024
 CACHED_BLOCKS = 16

@@ -81,7 +81,7 @@ class Watcher:
     """One watch: a filter, a bounded buffer and a wake-up."""
 
     __slots__ = (
-        '_buffer', '_closed', '_loop', '_missed', '_size', '_waiter', 'filter', 'groups', 'on_cut', 'progress', 'push',
+        '_buffer', '_closed', '_missed', '_size', '_waiter', 'filter', 'groups', 'on_cut', 'progress', 'push',
     )  # fmt: skip
 
     def __init__(self, only: WatchFilter | None, missed: Sequence[CacheEvent] = ()) -> None:
@@ -94,7 +94,6 @@ class Watcher:
 
         It gets their size, and returns whether it could.
         """
-        self._loop: asyncio.AbstractEventLoop | None = None
         self._buffer: list[Delivery] = []
         self._size = 0
         self._waiter: asyncio.Future[None] | None = None
@@ -152,8 +151,7 @@ class Watcher:
                 return []  # a `wake` in a pause has found no waiter
         self._catch_up()
         if not self._buffer and self._closed is None:
-            self._loop = self._loop or asyncio.get_running_loop()  # a system call before Python 3.12
-            self._waiter = self._loop.create_future()
+            self._waiter = asyncio.get_running_loop().create_future()
             try:
                 await self._waiter
             finally:

@@ -189,7 +189,7 @@ _system_authorities = cache(trust.foreign_client)
 class _Request(aiohttp.ClientRequest):
     @property
     def ssl(self) -> ssl.SSLContext | bool | aiohttp.Fingerprint:
-        """Replaces aiohttp's default context, which is stricter than Go from Python 3.13 on."""
+        """Replaces aiohttp's default context, which is stricter than Go."""
         given = super().ssl
         uses_tls = self.is_ssl() or (self.proxy is not None and self.proxy.scheme == 'https')
         return _system_authorities() if given is True and uses_tls else given

@@ -34,8 +34,8 @@ def foreign_client(
 ) -> ssl.SSLContext:
     """A client's context; without an authority it trusts the system's. Raises ssl.SSLError, OSError.
 
-    From 3.13 on, Python's default refuses authorities without a key usage or key identifiers, such as those from a
-    plain `openssl req -x509`. Before 3.13 it refuses an intermediate authority in place of a root. Go accepts both.
+    Python's default refuses authorities without a key usage or key identifiers, such as those from a plain
+    `openssl req -x509`. Go accepts them, and an intermediate authority in place of a root.
 
     pair:      the client's certificate and key as PEM.
     insecure:  do not verify the server.
@@ -104,7 +104,7 @@ class _Socket(ssl.SSLSocket):
 
 def _explained(e: ssl.SSLCertVerificationError, connection: _Connection | _Socket) -> ssl.SSLCertVerificationError:
     """The error with its remedy, or with what lets the caller judge the certificate as Go does."""
-    chain = connection._sslobj.get_unverified_chain()  # type: ignore[union-attr]  # public only from 3.13 on
+    chain = connection._sslobj.get_unverified_chain()  # type: ignore[union-attr]  # the public one gives no names
     setting = getattr(connection.context, 'authorities_setting', '')
     if e.verify_code == _HOSTNAME_MISMATCH and chain and not chain[0].get_info().get('subjectAltName'):
         _reword(e, _NO_NAMES)

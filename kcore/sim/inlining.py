@@ -23,10 +23,7 @@ An awaited one takes the turns that its parent would have taken.
 
 
 class Subtask(asyncio.Task[Any]):
-    """A task that counts as a part of its parent.
-
-    On Python 3.12 and 3.13 aiohttp makes plain tasks without asking the loop. They begin at once by themselves.
-    """
+    """A task that counts as a part of its parent."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, coro: Any, options: dict[str, Any]) -> None:
         self.has_begun = bool(options.get('eager_start'))

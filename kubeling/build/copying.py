@@ -27,7 +27,6 @@ from knode.images.door.layers import (
     TarReader,
     limits,
     open_new,
-    zstd,
 )
 from knode.runtime.door.commands import accounts
 from kubeling.build import modes
@@ -65,7 +64,6 @@ class Copier:
         self.warnings: list[str] = []
         self._modules: dict[str, ModuleType] = {}
         if any(getattr(source, 'unpack', False) for source in step.sources):  # nothing can be imported later
-            zstd()
             for name in _MODULES:
                 with suppress(ImportError):  # Python can be built without them
                     self._modules[name] = import_module(name)

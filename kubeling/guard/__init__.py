@@ -4,6 +4,6 @@
 `children` passes the guard on to other processes, in which `startup` and `child` install it.
 `kubeling.testing.guarding` decides when it applies to the test's process.
 
-A child's Python may lack Kubeling. So `own`, `connections` and `child` need only the standard library of Python 3.9,
+A child's Python may lack Kubeling. So `child` and what it imports need only the standard library of Python 3.9,
 and import each other by relative names.
 """

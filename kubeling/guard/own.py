@@ -166,7 +166,7 @@ class OwnCluster(NamedTuple):
     def named_by(self, argv: Sequence[str], environment: Mapping[str, str], cwd: str = '') -> str:
         """The kubeconfig or server that a command line selects; empty if it selects none of these."""
         for words in _readings(argv):
-            for word, following in zip(words, [*words[1:], '']):  # noqa: B905 — Python 3.9 reads this file
+            for word, following in zip(words, [*words[1:], '']):
                 option = _KUBECONFIG_OPTION.fullmatch(word)
                 for path in (following if option[1] is None else option[1]).split(os.pathsep) if option else ():
                     if self._is_in(_real_path(path, environment, cwd)):

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import itertools
 import os
 import shutil
 import subprocess
@@ -15,7 +14,6 @@ from scripts import bootstrap
 from scripts.suite.run import ROOT, WORKERS, guarded, run_tests
 from tests.support.manual.pages import blocks
 
-PYTHONS = tuple(f'3.{minor}' for minor in range(bootstrap.OLDEST[1], bootstrap.NEWEST[1] + 1))
 MANYLINUX = 'manylinux_{}_{}'.format(*bootstrap.OLDEST_GLIBC)
 PLATFORMS = (f'x86_64-{MANYLINUX}', f'aarch64-{MANYLINUX}', 'x86_64-apple-darwin', 'aarch64-apple-darwin')
 """The platforms for which docs/start/install.md promises wheels, as uv names them."""
@@ -43,17 +41,17 @@ def uv(*arguments: str | Path) -> str:
 def check_wheels(scratch: Path) -> None:
     """Raise CheckFailed if a lock, or the newest release in a range, lacks a wheel for a promised platform."""
     problems = []
-    for platform, python in itertools.product(PLATFORMS, PYTHONS):
-        target = f'--python-platform={platform}', f'--python-version={python}'
+    for platform in PLATFORMS:
+        target = f'--python-platform={platform}', f'--python={sys.executable}'
         # pip prefers a newer release to one with a wheel. So the versions are chosen before wheels are demanded.
         newest = scratch / 'the newest releases'
         newest.write_text(uv('pip', 'compile', *RANGES, *target))
-        dry_run = 'pip', 'install', '--dry-run', f'--python={sys.executable}', f'--target={scratch / "empty"}'
+        dry_run = 'pip', 'install', '--dry-run', f'--target={scratch / "empty"}'
         for versions in (newest, *map(Path, LOCKS)):
             try:
                 uv(*dry_run, *target, '--no-deps', '--only-binary=:all:', '-r', versions)
             except CheckFailed as error:
-                problems.append(f'{versions.name} on {platform} with Python {python}: {error}')
+                problems.append(f'{versions.name} on {platform}: {error}')
     if problems:
         raise CheckFailed('\n✗ '.join(problems))
 
@@ -64,9 +62,7 @@ def install(python: Path, *arguments: str | Path) -> None:
 
 def install_as_user(folder: Path, *, lowest: bool) -> Path:
     """Make an environment with the checkout and one end of its ranges, and return its interpreter."""
-    # The lowest releases have no wheels for Pythons that are younger than they are.
-    is_this_python = not lowest or sys.version_info[:2] == bootstrap.OLDEST
-    uv('venv', '--no-python-downloads', f'--python={sys.executable if is_this_python else PYTHONS[0]}', folder)
+    uv('venv', '--no-python-downloads', f'--python={sys.executable}', folder)
     python = folder / 'bin/python'
     install(python, '-r', *RANGES, f'--resolution={"lowest-direct" if lowest else "highest"}')
     bootstrap.link(next(folder.glob('lib/python*/site-packages')), python.parent)
@@ -112,7 +108,7 @@ def main() -> int:
         with tempfile.TemporaryDirectory(prefix='dependencies-') as scratch:
             if args.check == 'wheels':
                 check_wheels(Path(scratch))
-                print(f'✓ there are wheels for Python {PYTHONS[0]} to {PYTHONS[-1]} on {", ".join(PLATFORMS)}')
+                print(f'✓ there are wheels for {", ".join(PLATFORMS)}')
             else:
                 check_releases(Path(scratch), for_pytest, environment, lowest=args.check == 'lowest')
                 print(f'✓ the tests pass with the {args.check} releases')

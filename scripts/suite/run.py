@@ -1,4 +1,4 @@
-"""`./scripts/test`: one pytest run. A job can add commands, and tests on the oldest and the newest Python."""
+"""`./scripts/test`: one pytest run. A job can add commands."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from pathlib import Path
 from scripts.lab import guard
 from scripts.lab.systems import require_linux
 from tests.support.jobs import Job, Jobs
-from tests.support.needs import SUPPORTED_PYTHONS, complaint, is_fatal, is_met
 
 ROOT = Path(__file__).resolve().parents[2]
 CORES = len(os.sched_getaffinity(0)) if sys.platform == 'linux' else (os.cpu_count() or 1)
@@ -24,20 +23,6 @@ WORKERS = min(CORES + 1, MOST_WORKERS)
 PYTEST = (sys.executable, '-m', 'pytest', '-n', str(WORKERS), '--no-loadscope-reorder')
 ENVIRONMENT = {**os.environ, 'PYTHONDONTWRITEBYTECODE': ''}
 """The workers' environment, with bytecode caching on: each collects all tests, and compiling is most of that work."""
-PYTHON_DEPENDENT = (
-    'tests/processes/released',  # it has the longest tests, which would otherwise run alone at the end
-    'tests/processes/mission',
-    'tests/processes/kcore',
-    'tests/processes/knode/runtime',
-    'tests/processes/tracer',
-    'tests/servers/testing',
-    'tests/unit/kclient',
-    'tests/unit/kcore',
-    'tests/unit/released',
-)
-"""The tests of what differs between Pythons: asyncio's internals, TLS, imports, annotations, forks and `os`."""
-PYTHON_DEPENDENT_IN_CI = ('tests/processes/mission', 'tests/unit/kcore')
-"""The part of those that is repeated without `--full`."""
 
 
 def guarded(name: str) -> dict[str, str]:
@@ -52,26 +37,6 @@ def run_tests(argv: list[str], environment: dict[str, str]) -> int:
         guard.winding_down(lambda: process.send_signal(signal.SIGINT)),
     ):
         return process.wait()
-
-
-def on_other_pythons(folders: tuple[str, ...], environment: dict[str, str]) -> list[str]:
-    """Runs the folders with each supported Python but this one. Returns the Pythons that failed."""
-    failed = []
-    for version in SUPPORTED_PYTHONS:
-        python = f'python{version}'
-        if version == f'{sys.version_info.major}.{sys.version_info.minor}':
-            continue
-        if is_met(python):
-            print(f'· what can differ on Python {version}', flush=True)
-            choice = {'PYTHON': python, 'KUBELING_VENV': str(ROOT / f'.venv-{version}')}
-            argv = [str(ROOT / 'scripts' / 'test'), *folders]
-            if run_tests(argv, environment | choice) != 0:
-                failed.append(python)
-        else:
-            print(f'· skipped the tests on Python {version}; that run {complaint(python)}', flush=True)
-            if is_fatal(python):
-                failed.append(python)
-    return failed
 
 
 def run_commands(job: Job, environment: dict[str, str]) -> bool:
@@ -116,21 +81,12 @@ def main() -> int:
     if job or args.full or args.rest:
         require_linux('test --job' if job else 'test --full', 'for real pods and containers')
     environment = guarded('test')
-    is_whole = not for_pytest
-    if job and is_whole and not run_commands(job, environment):
+    if job and not for_pytest and not run_commands(job, environment):
         return 1
     options = [f'--{name}' for name in ('full', 'rest') if getattr(args, name)]
     if job:
         options.append(f'--job={job.name}')  # pytest takes a separate word for a path until it has loaded our plugins
-    code = run_tests([*PYTEST, *options, *for_pytest], environment)
-    has_other_pythons = job.other_pythons if job else args.full or args.rest
-    if code != 0 or not (is_whole and has_other_pythons):
-        return code
-    failed = on_other_pythons(PYTHON_DEPENDENT if args.full else PYTHON_DEPENDENT_IN_CI, environment)
-    if failed:
-        print(f'✗ the tests did not pass on {" and ".join(failed)}')
-        return 1
-    return 0
+    return run_tests([*PYTEST, *options, *for_pytest], environment)
 
 
 if __name__ == '__main__':

@@ -34,7 +34,6 @@ class Job:
     presubmit: bool = False
     commands: tuple[str, ...] = ()
     """The command lines that run before its tests."""
-    other_pythons: bool = False
     """Whether it ends with the tests on the other supported Pythons."""
 
 

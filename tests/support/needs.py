@@ -16,8 +16,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-SUPPORTED_PYTHONS = ('3.11', '3.14')
-"""The oldest and the newest supported Python."""
 ADMINISTRATORS_PATH = '/usr/local/sbin:/usr/sbin:/sbin'
 """Debian keeps servers and `mkfs` here, and leaves these folders out of an ordinary user's PATH."""
 
@@ -43,11 +41,6 @@ def debian(packages: str, *files: str) -> Need:
         return all(Path(file).exists() if file.startswith('/') else which(file) for file in files)
 
     return Need(probe, f'sudo apt-get install {packages}', program=True, packages=tuple(packages.split()))
-
-
-def python(version: str) -> Need:
-    remedy = f'uv python install {version}, or put another python{version} on the PATH'
-    return Need(lambda: _succeeds(f'python{version}', '-c', 'import ensurepip'), remedy, program=True)
 
 
 def _succeeds(*argv: str) -> bool:
@@ -185,7 +178,6 @@ NEEDS: dict[str, Need] = {
     'valgrind': debian('valgrind', 'valgrind'),
     'wordpress': debian('wordpress', '/usr/share/wordpress'),
     'wrk': debian('wrk', 'wrk'),
-    **{f'python{version}': python(version) for version in SUPPORTED_PYTHONS},
 }
 
 

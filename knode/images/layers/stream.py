@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import hashlib
 import re
-import sys
 import zlib
 from collections.abc import Callable
-from importlib import import_module
+from compression import zstd
 from typing import IO, Protocol
 
 from knode.images.layers.errors import LayerError
@@ -51,7 +50,7 @@ class LayerStream:
         self._hash = hashlib.sha256()
         self._input = packed.read(INPUT_BYTES)
         self._magic = _ZSTD if _ZSTD.match(self._input) else _GZIP
-        self._new, self._error = zstd() if self._magic is _ZSTD else (_Gzip, zlib.error)
+        self._new: Callable[[], Decompressor] = zstd.ZstdDecompressor if self._magic is _ZSTD else _Gzip
         self._member: Decompressor | None = None
         self.compressed = bool(self._magic.match(self._input))
         self.position = 0
@@ -84,7 +83,7 @@ class LayerStream:
                 raise LayerError('the archive is truncated')
             try:
                 data = member.decompress(packed, CHUNK_BYTES)
-            except self._error as e:
+            except (zlib.error, zstd.ZstdError) as e:
                 raise LayerError(f'the archive cannot be decompressed: {e}') from e
             if member.eof:
                 self._member = None
@@ -126,8 +125,3 @@ class _Gzip:
 
     def decompress(self, data: bytes, max_length: int) -> bytes:
         return self._zlib.decompress(self._zlib.unconsumed_tail or data, max_length)
-
-
-def zstd() -> tuple[Callable[[], Decompressor], type[Exception]]:
-    module = import_module('compression.zstd' if sys.version_info >= (3, 14) else 'backports.zstd')
-    return module.ZstdDecompressor, module.ZstdError

@@ -11,10 +11,9 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import sqlite3
-import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from importlib import import_module
+from compression import zstd
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -27,8 +26,6 @@ from knode.logs.store import migrations, seal
 from knode.logs.store.records import Lines, by_columns, from_columns, time_of
 from knode.logs.store.source import Chunk, Cursor
 from knode.logs.store.words import word_list
-
-zstd = import_module('compression.zstd' if sys.version_info >= (3, 14) else 'backports.zstd')
 
 PAGE_BYTES = 4096
 MERGED_BLOCKS, SMALL_BYTES = 8, 64 << 10

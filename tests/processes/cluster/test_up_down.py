@@ -7,7 +7,6 @@ import http.client
 import json
 import shutil
 import socket
-import sys
 from collections.abc import Callable
 
 import psutil
@@ -18,11 +17,11 @@ from kubeling.cluster.directory.processes import running_process
 from kubeling.cluster.settings.layout import Layout
 from tests.support.clusters import LocalCluster
 
-AGENT_RSS_BYTES_MAX = (66 if sys.version_info < (3, 12) else 80) * 2**20
+AGENT_RSS_BYTES_MAX = 80 * 2**20
 """The most resident memory that a node agent may have.
 
 Forked after the imports of the API server and the manager, an agent would take over 10 MiB more, and 4 MiB more with
-`cryptography`. Later Pythons are larger.
+`cryptography`.
 """
 
 

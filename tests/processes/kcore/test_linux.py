@@ -28,7 +28,7 @@ LACKING = {
     'select': 'EPOLLEXCLUSIVE',
     'mmap': 'MADV_FREE',
 }
-"""What Debian's Python 3.11 has and conda-forge's 3.14 has not, without the names for Bluetooth and other buses."""
+"""What Debian's build of Python has and conda-forge's has not, without the names for Bluetooth and other buses."""
 USE = re.compile('|'.join(rf'\b{module}(\.| import .*\b)({names})\b' for module, names in LACKING.items()))
 
 

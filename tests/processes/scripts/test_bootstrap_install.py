@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import platform
 import shutil
+import subprocess
 import sys
 import tomllib
 import venv
@@ -36,7 +37,6 @@ def script(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ModuleType:
     monkeypatch.setattr(platform, 'libc_ver', lambda: ('glibc', '2.28'))
     monkeypatch.setattr(platform, 'machine', lambda: 'aarch64')
     monkeypatch.setattr(sys, 'abiflags', '')
-    module.NEWEST = max(module.NEWEST, sys.version_info[:2])
     return module
 
 
@@ -78,12 +78,25 @@ def test_an_unsupported_system_is_reported_and_may_build_from_source(
     assert '--only-binary' not in script.ran[0]
 
 
-def test_a_python_that_is_too_new_is_refused(script: ModuleType, capsys: pytest.CaptureFixture[str]) -> None:
-    script.NEWEST = (3, sys.version_info.minor - 1)
-    script.ensure = lambda _option: pytest.fail('the installation has begun')
-    with pytest.raises(SystemExit):
-        script.main([])
-    assert f'and {sys.executable} is 3.{sys.version_info.minor}.' in capsys.readouterr().err
+def test_an_environment_of_another_python_is_made_again(script, tmp_path, monkeypatch):
+    python = tmp_path / 'envs/other/bin/python'
+    python.unlink()
+    python.write_text(f'#!/bin/sh
+exec {sys.executable} -c "import sys; sys.version_info = (3, 11); $2"
+')
+    python.chmod(0o755)
+    monkeypatch.setattr(script.subprocess, 'call', lambda argv, **_: subprocess.run(argv, check=False).returncode)
+
+    def run(argv, _step):
+        script.ran.append(argv)
+        if 'venv' in argv:
+            python.symlink_to(sys.executable)
+
+    script.run = run
+    monkeypatch.setattr(script, 'link', lambda *_: None)
+    monkeypatch.setattr(script, 'SELDOM_IMPORTED', '.')
+    script.ensure('')
+    assert [argv[2] for argv in script.ran] == ['venv', 'pip']
 
 
 def test_a_mac_gets_wheels_without_a_warning(script, monkeypatch, capsys):
@@ -94,13 +107,9 @@ def test_a_mac_gets_wheels_without_a_warning(script, monkeypatch, capsys):
     assert '!' not in capsys.readouterr().err
 
 
-def test_the_script_the_classifiers_and_the_docs_name_the_same_pythons() -> None:
-    from scripts.bootstrap import NEWEST, OLDEST
-
+def test_the_package_and_the_manual_name_the_python_of_the_scripts():
+    release = (ROOT / '.python-version').read_text().strip()
     project = tomllib.loads((ROOT / 'pyproject.toml').read_text())['project']
-    assert project['requires-python'] == f'>=3.{OLDEST[1]},<3.{NEWEST[1] + 1}'
-    assert f'{OLDEST} <= sys.version_info[:2] <= {NEWEST}' in (ROOT / 'scripts' / '_python.sh').read_text()
-    classifiers = project['classifiers']
-    listed = [c.rpartition(' ')[2] for c in classifiers if ':: 3.' in c]
-    assert listed == [f'3.{minor}' for minor in range(OLDEST[1], NEWEST[1] + 1)]
-    assert f'CPython {listed[0]} to {listed[-1]}' in (ROOT / 'docs/start/install.md').read_text()
+    assert project['requires-python'] == f'>={release},<3.{int(release[2:]) + 1}'
+    assert [c.rpartition(' ')[2] for c in project['classifiers'] if ':: 3.' in c] == [release]
+    assert f'CPython {release}.' in (ROOT / 'docs/start/install.md').read_text()

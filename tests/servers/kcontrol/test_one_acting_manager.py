@@ -60,7 +60,6 @@ class Candidate:
         try:
             await _write_for_ever(client)
         finally:
-            # Not `asyncio.timeout`: before Python 3.11.3 it ends a task that was cancelled earlier.
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(_write_for_ever(client), self.stop_s)
             self.stopped.append(self.plane.now_s())

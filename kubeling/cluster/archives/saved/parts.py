@@ -5,13 +5,10 @@ from __future__ import annotations
 import contextlib
 import io
 import os
-import sys
 import zlib
 from collections.abc import Callable, Iterator
-from importlib import import_module
+from compression import zstd
 from typing import Any, BinaryIO, NamedTuple
-
-zstd = import_module('compression.zstd' if sys.version_info >= (3, 14) else 'backports.zstd')
 
 READ_BYTES = 1 << 20
 THREADS_MAX = 4

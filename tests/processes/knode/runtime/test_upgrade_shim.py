@@ -25,7 +25,6 @@ PROGRAM = TESTS / 'golden' / 'node-7cb9d41' / 'shim.tar.xz'
 async def old(env, tmp_path, monkeypatch):
     """A rig whose zygote is the old program."""
     with tarfile.open(PROGRAM) as archive:
-        archive.extraction_filter = getattr(tarfile, 'data_filter', None)  # Python 3.11.2 has none
         archive.extractall(tmp_path / 'old')
     monkeypatch.setattr(zygote, 'SHIM_MAIN', tmp_path / 'old' / 'knode' / 'runtime' / 'shim' / '__main__.py')
     rig = Rig(env, ProcessDriver(env), tmp_path)
