@@ -4,8 +4,6 @@
 docs/evidence/benchmarks.md and rewrites them, and prints which of their targets are met.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import importlib

@@ -4,8 +4,6 @@ Both stores run side by side and are loaded in alternating rounds, so that a dri
 is the median of the rounds' ratios, this tree over the other. Both use this tree's interpreter and client.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import statistics

@@ -4,8 +4,6 @@ Cases: RBAC with many roles and bindings (a user of the last one asks), the Node
 account token checked again and for the first time, and a request's priority level.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """A stated background load: processes that do nothing but compute."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

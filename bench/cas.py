@@ -1,7 +1,5 @@
 """Compare-and-swap: contenders read, swap, and try again at once. They are spread over the keys."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from functools import partial
@@ -37,7 +35,7 @@ async def worker(target: Target, options: dict[str, Any], pipe: Any) -> tuple[li
         clients = await clients_of(target, options, stack)
         await go(pipe)
         end = now() + options['seconds']
-        await asyncio.gather(*map(one, clients, clients.values()))
+        await asyncio.gather(*map(one, clients, clients.values(), strict=False))
     return wins, losses
 
 

@@ -1,7 +1,5 @@
 """The benchmarks, each with one line that says what it measures."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 BENCHMARKS: Mapping[str, str] = {

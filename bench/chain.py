@@ -4,8 +4,6 @@ The caller shows a client certificate and is allowed by RBAC, as a controller is
 Figures are medians over single calls, which a busy machine disturbs little.
 """
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import tempfile

@@ -1,7 +1,5 @@
 """`python -m bench cluster`: what `Cluster()` costs a test."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import json

@@ -1,7 +1,5 @@
 """What the benchmarks share: fresh stores of both kinds, load in processes of their own, and percentiles."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

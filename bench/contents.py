@@ -1,7 +1,5 @@
 """The tables of docs/evidence/benchmarks.md: what each one measures, and what it shows of that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ Pods name a scheduler that does not exist and stay pending: neither scheduler no
 `requests_per_pod` counts everything that the API server answered meanwhile, this process's few reads included.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

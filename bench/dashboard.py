@@ -3,8 +3,6 @@
 The server is one API server with storage in memory. Each size is opened in a new browser profile, with an empty cache.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ Another client reads a namespace meanwhile, and its p99 shows how long a definit
 reads are part of `cpu_ms`. Every generated definition has its own field names and rules.
 """
 
-from __future__ import annotations
-
 import asyncio
 import statistics
 import tempfile

@@ -1,7 +1,5 @@
 """`python -m bench compare`: the figures of two saved runs side by side, and whether they really differ."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The results of a benchmark as tables for a person. They fit the terminal, and have at most 100 columns."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 

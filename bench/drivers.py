@@ -5,8 +5,6 @@ deadlines). etcd's protocol is loaded through `kcore.etcd.client`, which does no
 store serves it. `generator_us` shows the cost of each.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import secrets
@@ -198,7 +196,7 @@ async def etcd_leads(endpoint: tuple[str, int], tls: ClientTls = None) -> bool:
     try:
         with contextlib.closing(await _connect(endpoint, tls)) as client:
             status = await client.call('Maintenance/Status')
-    except (OSError, GrpcError):
+    except OSError, GrpcError:
         return False
     return bool(status.leader == status.header.member_id)
 

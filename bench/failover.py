@@ -1,7 +1,5 @@
 """Kill the leader, or stop that of an idle store; how long until each client's next write is acknowledged."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -75,7 +73,7 @@ async def _probe(member: Client, value: bytes) -> None:
             async with asyncio.timeout(PROBE_TIMEOUT_S):
                 await member.call('KV/Put', key=KEY, value=value)
             return
-        except (GrpcError, ConnectionError, TimeoutError):
+        except GrpcError, ConnectionError, TimeoutError:
             await asyncio.sleep(PROBE_S)
 
 

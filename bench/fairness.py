@@ -13,8 +13,6 @@ with unknown tokens, `probe` with health checks, which are exempt for all client
 connection for each request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import multiprocessing

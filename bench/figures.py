@@ -1,7 +1,5 @@
 """A benchmark's figures and their output: printed as JSON at once, and kept for the tables at the end."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import statistics

@@ -1,7 +1,5 @@
 """`python -m bench footprint`: start time, and idle memory, CPU and writes of a local cluster."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 import time

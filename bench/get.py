@@ -1,7 +1,5 @@
 """Get keys, linearizable and serializable. The clients read one key after the other."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """The targets of the benchmarks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from fnmatch import fnmatchcase
 from itertools import pairwise
@@ -167,4 +165,4 @@ def goals_of(argv: Sequence[str]) -> Sequence[Goal]:
 
 
 def matching(goals: Sequence[Goal], bench: str, case: str, metric: str) -> list[Goal]:
-    return [goal for goal in goals if all(map(fnmatchcase, (bench, case, metric), goal[:3]))]
+    return [goal for goal in goals if all(map(fnmatchcase, (bench, case, metric), goal[:3], strict=False))]

@@ -4,8 +4,6 @@ Two API servers, one of them without a history, get the same writes in alternati
 member. The CPU time of a round includes writing the history.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import tempfile

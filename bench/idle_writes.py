@@ -5,8 +5,6 @@
 TMPDIR a file system of its own.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import tempfile

@@ -6,8 +6,6 @@ Cases: `plain` and `tls` repeat one GET; `varied` changes its path and a header;
 `http2` has 10 streams on each connection; in `processes` nothing is pinned.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import os

@@ -4,8 +4,6 @@ A count is the difference of two run lengths. It does not depend on the machine'
 small to time. It leaves out the kernel and the waits for memory. `bench/counted` has the work.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Keep leases alive. Each client has its own, and the keys are spread over them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

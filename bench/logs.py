@@ -5,8 +5,6 @@ rates count the text of the lines, without the 40 bytes that CRI puts before eac
 text. Blocks are compressed one by one, so reusing the generated text for later blocks gains nothing.
 """
 
-from __future__ import annotations
-
 import itertools
 import multiprocessing
 import os

@@ -4,8 +4,6 @@ Cases `carrier`, `routes` and `vxlan`: wrk in a pod asks nginx in a pod of anoth
 talk directly over the machines' interfaces. Case `agents`: 1,000 simulated pods behind 50 Services.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import statistics

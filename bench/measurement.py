@@ -1,7 +1,5 @@
 """A saved run: a file with a JSON object on each line. The first may describe the run, and the others are figures."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 import json

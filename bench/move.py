@@ -1,7 +1,5 @@
 """The time of `kctl store move` for a running cluster, to etcd and back."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from pathlib import Path

@@ -3,8 +3,6 @@
 Machines are network namespaces. The client runs on an agent and writes through that machine's balancer.
 """
 
-from __future__ import annotations
-
 import itertools
 import sys
 import tempfile

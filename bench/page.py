@@ -6,8 +6,6 @@ A table stands between `<!-- bench NAME -->` and `<!-- end -->`. `bench/contents
 `bench/results/NAME.jsonl` has its last measurement: a line about the run, then a line for each figure.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import math

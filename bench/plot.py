@@ -1,7 +1,5 @@
 """Pictures of benchmarks: of any runs, and of the control plane's advantages over Kubernetes."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence

@@ -9,8 +9,6 @@ without a journal their cost grows with the number of recently deleted files, be
 So the cost of many pods is measured last. TMPDIR selects another file system.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

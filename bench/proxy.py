@@ -5,8 +5,6 @@ trip or question, and `cpu_ms_per_gb` for each gigabyte. On a machine with fewer
 sides are those of processes that wait for each other, CPU time is not.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import multiprocessing

@@ -1,7 +1,5 @@
 """Put new keys through the leader; then memory and disk after a number of distinct keys."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from dataclasses import replace
@@ -31,7 +29,7 @@ async def worker(target: Target, options: dict[str, Any], pipe: Any) -> list[flo
         clients = await clients_of(target, options, stack)
         await go(pipe)
         end = now() + options['seconds']
-        await asyncio.gather(*map(one, clients, clients.values()))
+        await asyncio.gather(*map(one, clients, clients.values(), strict=False))
     return times
 
 

@@ -4,8 +4,6 @@ Keys and values are random. Each kill directly follows a burst of puts, so that 
 has entries of its log to replay. The files stay in the page cache.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

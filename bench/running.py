@@ -4,8 +4,6 @@ The benchmark writes one key there, under a fresh prefix and with a lease. Revok
 refuses any put that is still under way. After SIGKILL the lease expires.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
@@ -15,14 +13,12 @@ from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 
 from bench.common import STORE_ERRORS, CannotRun, Side, Target
 from bench.drivers import PREFIX, Driver, Endpoints, etcd_leads
 from kcore.network.tls import ClientTls
 from scripts.lab import guard
 
-T = TypeVar('T')
 ANSWER_S = 5.0
 LEASE_MARGIN_S = 300
 """How much longer than its measurement a lease lasts, for the start of the watchers and for their backlog."""
@@ -88,7 +84,7 @@ def leased(target: Target, seconds: float) -> Iterator[int]:
             revoke()
 
 
-def _ask(target: Target, request: Callable[[Driver], Awaitable[T]]) -> T:
+def _ask[T](target: Target, request: Callable[[Driver], Awaitable[T]]) -> T:
     """Make one request on a new connection. It has its own thread, since a signal may have interrupted a loop."""
 
     async def ask() -> T:

@@ -4,8 +4,6 @@ The copy has three store members and two nodes. Its time runs from the start of 
 database's Service is answered. The database was running at the save, so it first replays its log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -14,7 +12,6 @@ import sys
 import tempfile
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 import orjson
 
@@ -36,7 +33,6 @@ from scripts.lab.localcluster import kctl
 from tests.support.registry.recipes import POSTGRES, postgres
 from tests.support.registry.server import RegistryServer
 
-T = TypeVar('T')
 DEFINITIONS = 100
 LEVELS = 2
 ROWS = 100_000
@@ -117,7 +113,7 @@ async def _prepare(client: Client, image: str, definitions: int) -> None:
         await seen(client, PODS, 'default', lambda pods: any(map(is_pod_ready, pods)))
 
 
-def _with_client(data: Path, work: Callable[[Client], Awaitable[T]]) -> T:
+def _with_client[T](data: Path, work: Callable[[Client], Awaitable[T]]) -> T:
     async def connected() -> T:
         env = Env.real()
         async with Client(load(data / 'kubeconfig', env), env, user_agent='bench') as client:

@@ -5,8 +5,6 @@ up`. The pods come from Deployments of 100 replicas. Meanwhile an ordinary user 
 Figures per node are the increase over a cluster with one node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

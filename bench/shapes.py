@@ -1,7 +1,5 @@
 """The cases of `watch`: the twelve of the full run, and those that a user chooses."""
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The numbers of clients, keys and bytes with which the store is measured. `bench/shapes.py` has those of `watch`."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple

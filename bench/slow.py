@@ -5,8 +5,6 @@ each sync, so both stores get the same faults. One writer at each member speaks 
 which no write is acknowledged.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

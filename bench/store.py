@@ -4,8 +4,6 @@
 run in turn on the same machine, so only the ratios say something about the stores; run it on a quiet machine.
 """
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ Each test creates a Deployment and waits until it is available. The first and th
 their peak of resident memory, and by the mean time of a test, which includes the collections of garbage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from bench.cluster import run_pytest

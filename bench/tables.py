@@ -1,7 +1,5 @@
 """Markdown tables of the JSON records that benchmarks print, with their peers. Pure."""
 
-from __future__ import annotations
-
 import re
 import statistics
 from collections.abc import Iterable, Mapping, Sequence

@@ -19,8 +19,6 @@ etcd's protocol sends an event once per watcher, and the native one once in all.
 per watcher.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import math

@@ -1,7 +1,5 @@
 """`python -m kapi`: one API server."""
 
-from __future__ import annotations
-
 import sys
 
 from kcore import imports

@@ -1,14 +1,12 @@
 """Runs the API server: opens the storage, loads the cache, creates the built-in objects and listens for HTTPS."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import ssl
 import zlib
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 import structlog
 from aiohttp import web
@@ -34,7 +32,6 @@ from kcore.ip import join_address, split_address
 from kcore.network.tls import Identity
 from kcore.process import Ready
 
-T = TypeVar('T')
 log = structlog.get_logger('kapi')
 
 SHUTDOWN_S = 2.0
@@ -122,7 +119,7 @@ def _load_schemas(gates: Gates) -> None:
         raise tasks.BadSetting(why) from e
 
 
-async def _patiently(step: Callable[[], Awaitable[T]]) -> T:
+async def _patiently[T](step: Callable[[], Awaitable[T]]) -> T:
     """Repeat a step until the storage is reached."""
     while True:
         try:

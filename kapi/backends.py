@@ -6,8 +6,6 @@ that the machine does not serve, are reached through a node agent. Only a URL ca
 proxy.
 """
 
-from __future__ import annotations
-
 import base64
 import posixpath
 import random

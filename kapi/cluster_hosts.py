@@ -1,7 +1,5 @@
 """Recognises the hosts that belong to the cluster. The API server calls them without a proxy."""
 
-from __future__ import annotations
-
 from kapi.storage.cache import Cache
 from kcore.contracts.private import machine_address
 from kcore.ip import parse_cidr, within

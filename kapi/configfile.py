@@ -1,11 +1,9 @@
 """The configuration files that flags name: their parsing, and their reload when their content changes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
-from typing import Any, Generic, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 import structlog
 
@@ -13,8 +11,6 @@ from kcore import gostruct, goyaml, routine, yamlplace
 from kcore.env import Env
 from kcore.tasks import BadSetting
 
-S = TypeVar('S')
-T = TypeVar('T')
 log = structlog.get_logger('kapi.configfile')
 POLL_S = 1.0
 """How often a file is compared. kube-apiserver watches it with inotify, and also polls once a minute."""
@@ -27,7 +23,7 @@ def warn_of_ignored(source: object, what: str) -> None:
     log.warning('a part of a file is ignored, as by kube-apiserver', file=str(source), why=what)
 
 
-def parse_strictly(content: bytes, source: object, parse: Callable[[Any], T], *, skips_rest: bool = False) -> T:
+def parse_strictly[T](content: bytes, source: object, parse: Callable[[Any], T], *, skips_rest: bool = False) -> T:
     """The value that `parse` makes of a file's only document. Raises BadSetting, which names the source and the line.
 
     `parse` raises ValueError. If its text begins with the path of a field and a colon, the line is that field's.
@@ -42,7 +38,7 @@ def parse_strictly(content: bytes, source: object, parse: Callable[[Any], T], *,
     return _parse(document, content, source, parse)
 
 
-def parse_leniently(content: bytes, source: object, kind: type[S], parse: Callable[[S], T]) -> T:
+def parse_leniently[S, T](content: bytes, source: object, kind: type[S], parse: Callable[[S], T]) -> T:
     """As `parse_strictly`, but with warnings for unknown fields, repeated keys and further documents.
 
     `parse` gets the first document as a `kind`: see `kcore.gostruct`.
@@ -64,7 +60,7 @@ def parse_leniently(content: bytes, source: object, kind: type[S], parse: Callab
     return _parse(known, content, source, parse)
 
 
-def _parse(document: Any, content: bytes, source: object, parse: Callable[[Any], T]) -> T:
+def _parse[T](document: Any, content: bytes, source: object, parse: Callable[[Any], T]) -> T:
     try:
         return parse(document)
     except ValueError as e:
@@ -72,7 +68,7 @@ def _parse(document: Any, content: bytes, source: object, parse: Callable[[Any],
         raise BadSetting(goyaml.complaint(e, f'{source}{yamlplace.place(content, field)}')) from None
 
 
-class ConfigFile(Generic[T]):
+class ConfigFile[T]:
     """A YAML or JSON file. `parse` turns its document into `value`, and raises ValueError for an invalid one."""
 
     def __init__(self, flag: str, path: Path, env: Env, parse: Callable[[Any], T]) -> None:

@@ -4,8 +4,6 @@ Texts are upstream's (apimachinery/pkg/api/errors/errors.go), because clients an
 that is not in the table is a bug of ours: the client gets a generic 500, the log gets the traceback.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any

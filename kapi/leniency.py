@@ -4,8 +4,6 @@ The code that lets one pass adds a `Leniency` to the request's warnings. If the 
 `kapi.server.leniencies` records it as the gap `api-requests`.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Self
 

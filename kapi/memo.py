@@ -1,14 +1,9 @@
 """A cache of computed values, bounded in bytes, for keys and values whose size a client chooses."""
 
-from __future__ import annotations
-
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 from weakref import WeakValueDictionary
 
 from kcore import routine
-
-K = TypeVar('K')
-V = TypeVar('V')
 
 MEMO_BYTES_MAX = 8 * 1024 * 1024
 """The size limit of one memo. Evicted results are computed again."""
@@ -20,7 +15,7 @@ _memos: WeakValueDictionary[int, BoundedCache[Any, Any]] = WeakValueDictionary()
 """All memos of this process, by their id, because a dict cannot be the member of a set."""
 
 
-class BoundedCache(dict[K, V]):
+class BoundedCache[K, V](dict[K, V]):
     """A bounded cache that is read as a dict and written with `keep`. When it is full, it starts again empty."""
 
     def __init__(self) -> None:

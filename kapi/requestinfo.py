@@ -3,8 +3,6 @@
 Source: apiserver pkg/endpoints/request/requestinfo.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from functools import lru_cache

@@ -5,8 +5,6 @@ Places are plenty, and nobody gets more than half of those that the others have 
 streams nor a server that hangs takes anything from the other users. Kubernetes keeps the seat, and limits no streams.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterator

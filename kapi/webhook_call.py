@@ -1,7 +1,5 @@
 """The HTTP call that admission webhooks and conversion webhooks share. Source: client-go rest/request.go."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial

@@ -4,8 +4,6 @@ Concurrency: one `Client` serves a whole process on one event loop. Retries and 
 `guarded` gives a view whose writes are refused once the caller's lease is in doubt (fencing of a deposed leader).
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import io
@@ -275,7 +273,7 @@ class Client:
         initial_events: bool = False,
         metadata_only: bool = False,
         continuity: Continuity | None = None,
-    ) -> AsyncGenerator[WatchEvent, None]:
+    ) -> AsyncGenerator[WatchEvent]:
         """Events after `resource_version` ('' or '0': first ADDED for what exists), until the server ends the watch.
 
         initial_events: what exists comes first, at least as new as now, then a bookmark with the annotation
@@ -483,7 +481,7 @@ def _give_up(response: Response) -> None:
         response.content.set_exception(TimeoutError())
 
 
-async def _frames(response: Response) -> AsyncGenerator[bytes, None]:
+async def _frames(response: Response) -> AsyncGenerator[bytes]:
     """Lines of a watch stream. A clean end of the stream ends the iteration."""
     rest = bytearray()
     pacer = Pacer()

@@ -1,7 +1,5 @@
 """The clients' sides of `kcore.contracts.catchup`: waiting for the components, and answering as one of them."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from typing import NoReturn

@@ -3,8 +3,6 @@
 Writes inside `with caused_by(Cause(...))` get the header `Kubeling-Cause`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -3,8 +3,6 @@
 Source: certificates.k8s.io/v1, client-go util/certificate/csr.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Sequence
 from datetime import datetime

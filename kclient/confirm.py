@@ -5,8 +5,6 @@ is conditional on the version of the object that it changes, and each fact about
 A read that fails raises an ApiError, and so never passes for an absence.
 """
 
-from __future__ import annotations
-
 from kclient.api import Client
 from kclient.errors import Conflict, NotFound, failure
 from kcore.features.choice import RELEASE_PATH, ReleaseChoice, parse

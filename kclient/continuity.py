@@ -1,7 +1,5 @@
 """Decides whether a watch may resume where an earlier one has ended. `kcore.contracts.continuity` has the argument."""
 
-from __future__ import annotations
-
 from kclient.errors import ApiError, ClientError, Expired, TooManyRequests, failure
 from kclient.reflector import TOO_LARGE
 

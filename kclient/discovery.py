@@ -1,7 +1,5 @@
 """Which resources the API serves, from its discovery documents."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

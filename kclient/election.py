@@ -12,8 +12,6 @@ A Lease with an older version than before shows that the store has gone back. Th
 work remembers writes that are lost. The older record says nothing about who leads, so others wait for a whole duration.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass

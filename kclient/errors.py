@@ -3,8 +3,6 @@
 `from_status` is the only place that turns an HTTP answer into an exception; nothing of the HTTP library leaks.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 Status = dict[str, Any]

@@ -8,15 +8,13 @@ Events are sent at once, except under load. Repetitions that wait together are s
 Source: client-go tools/record/events_cache.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter, OrderedDict, deque
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Generic, Literal, NamedTuple, NoReturn, TypeVar
+from typing import Literal, NamedTuple, NoReturn
 from weakref import WeakKeyDictionary
 
 import structlog
@@ -109,10 +107,9 @@ class _Write(NamedTuple):
 
 _Key = tuple[str, ...]
 """A key of the correlator's caches. It begins with the uid of the object, or else with its `_named`."""
-V = TypeVar('V')
 
 
-class _Lru(Generic[V]):
+class _Lru[V]:
     def __init__(self) -> None:
         self._values: OrderedDict[_Key, V] = OrderedDict()
         self._by_uid: dict[str, list[_Key]] = {}

@@ -3,8 +3,6 @@
 Source: client-go plugin/pkg/client/auth/exec/exec.go, pkg/apis/clientauthentication/v1/types.go.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

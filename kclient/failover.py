@@ -5,12 +5,10 @@ request stays unanswered, or after a 503. It leaves only if another server is re
 ready. A busy server still answers something, and without a store no server is better than another.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import aiohttp
 import structlog
@@ -39,7 +37,6 @@ LIVE = '/livez'
 """The probe of an idle client, which costs the store nothing."""
 
 Response = aiohttp.ClientResponse | StreamResponse
-R = TypeVar('R', bound=Response)
 Probe = Callable[[str, str], Coroutine[Any, Any, bool]]
 """Gets a health path from a server, and returns whether that is healthy. It has no time limit."""
 
@@ -70,7 +67,7 @@ class Failover:
     async def close(self) -> None:
         await tasks.stop(self._monitor)
 
-    async def monitored(self, request: Awaitable[R]) -> R:
+    async def monitored[R: Response](self, request: Awaitable[R]) -> R:
         """Await a request to the current server. It and its body fail with a ClientError when that server is left."""
         if len(self._servers) == 1:
             return await request

@@ -1,7 +1,5 @@
 """Runs a part of a component under the cluster's gates, and starts it again when they change."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any

@@ -3,8 +3,6 @@
 Source: client-go rest/config.go, InClusterConfig.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -9,8 +9,6 @@ An informer also lists again if the store may have gone back (`kclient.continuit
 with an older resourceVersion, one with the same version and other content, and a uid that was deleted.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -219,7 +217,7 @@ class Informer:
             return True
         try:
             return await self._watch(reflector, call, continuity)
-        except (BadRequest, Invalid):
+        except BadRequest, Invalid:
             if not isinstance(call, Stream):
                 raise
             reflector.feed(Refused())

@@ -5,8 +5,6 @@ Paths in an entry are relative to the entry's own file.
 Source: client-go tools/clientcmd/loader.go (ClientConfigLoadingRules.Load), api/v1/types.go.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import os

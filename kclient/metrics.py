@@ -1,7 +1,5 @@
 """The `rest_client_*` metrics, under the names of client-go."""
 
-from __future__ import annotations
-
 from prometheus_client import Counter, Histogram
 
 from kclient.transport import Answer

@@ -1,7 +1,5 @@
 """What the client hands out: plain objects, a list with its revision, a watch event."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Literal

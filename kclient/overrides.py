@@ -3,8 +3,6 @@
 Source: client-go tools/clientcmd/client_config.go (getContext, getAuthInfo, getCluster), rest/url_utils.go.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path

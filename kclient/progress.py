@@ -3,8 +3,6 @@
 Nothing is computed until an API server asks. See `kcore.contracts.catchup`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence

@@ -3,8 +3,6 @@
 Source: client-go tools/clientcmd/api/v1/types.go (Cluster.ProxyURL).
 """
 
-from __future__ import annotations
-
 from urllib.parse import urlsplit
 
 from kclient.errors import ConfigError

@@ -5,18 +5,13 @@ dirty; `done` queues it again. Source of the idea: client-go util/workqueue/queu
 `ThreeSets` and `Delays` are pure; `WorkQueue` gives them a clock and sleepers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections import deque
 from collections.abc import Callable, Hashable
-from typing import Generic, TypeVar
 
 from kcore import routine
 from kcore.env import Env
-
-K = TypeVar('K', bound=Hashable)
 
 RETRY_BASE_S = 0.005
 RETRY_CAP_S = 60.0
@@ -28,7 +23,7 @@ RETRIES_AWAITED = 8
 """The retries during which a failing key counts as pending work: enough for conflicts, but no wait blocks for ever."""
 
 
-class ThreeSets(Generic[K]):
+class ThreeSets[K: Hashable]:
     """The pure core of the queue: which keys wait, which need work, and which are in work."""
 
     def __init__(self) -> None:
@@ -80,7 +75,7 @@ class ThreeSets(Generic[K]):
         }
 
 
-class Delays(Generic[K]):
+class Delays[K: Hashable]:
     """Pure core: keys with a due time; of two times for one key the earlier counts."""
 
     def __init__(self) -> None:
@@ -119,7 +114,7 @@ class Delays(Generic[K]):
         return keys
 
 
-class WorkQueue(Generic[K]):
+class WorkQueue[K: Hashable]:
     """A controller's queue of keys.
 
     A worker calls `get`, does the work, and calls `done`; many may share one event loop.

@@ -8,8 +8,6 @@ Differs: every list asks for the latest state (no `resourceVersion=0`), since an
 to a lagging server, would make a controller act on pods that are long gone.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from kclient.errors import ApiError

@@ -5,8 +5,6 @@ that watches anything stays current without a request of its own. Upstream's ser
 the cluster's components ask it for its version.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 

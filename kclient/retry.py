@@ -3,11 +3,8 @@
 Source: client-go util/retry (`RetryOnConflict` with its default of five attempts, 10 ms apart).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from kclient.api import Client
 from kclient.errors import Conflict, NotFound, failure
@@ -19,10 +16,8 @@ from kcore.meta.objects import Obj
 ATTEMPTS = 5
 PAUSE_S = 0.01
 
-T = TypeVar('T')
 
-
-async def retry_on_conflict(env: Env, attempt: Callable[[], Awaitable[T]]) -> T:
+async def retry_on_conflict[T](env: Env, attempt: Callable[[], Awaitable[T]]) -> T:
     """Run `attempt` again while it raises Conflict, and return its result. It must read anew what it changes.
 
     Raises the Conflict of the last of ATTEMPTS, and at once whatever else `attempt` raises.

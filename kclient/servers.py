@@ -5,8 +5,6 @@ profiles with one authority. So the file's writer declares it in an extension of
 preserve. Kubeling's files without the extension are recognised by their entries' names.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Decodes a watch event once for several clients of one process, such as the controllers and the scheduler."""
 
-from __future__ import annotations
-
 from kclient.api import Client, decode_event
 from kcore.caches import sized_cache
 from kcore.meta.gvk import Resource

@@ -1,7 +1,5 @@
 """The cache of an informer. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, KeysView, Mapping
 
 from kcore.meta.objects import Obj, key_of

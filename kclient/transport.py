@@ -7,8 +7,6 @@ says that it did nothing. `kclient.failover` leaves a server that hangs. After a
 there are new credentials.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import ssl
@@ -23,7 +21,7 @@ from multidict import CIMultiDict
 
 from kclient import causes
 from kclient.errors import ConfigError, Timeout, Unavailable, failure
-from kclient.failover import Failover, R, Response
+from kclient.failover import Failover, Response
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
 from kclient.servers import without_login
@@ -239,7 +237,7 @@ class HttpTransport:
         """Like `send`, for a GET whose answer lasts long. Such answers share HTTP/2 connections, as in client-go."""
         return await self._send(call, self._watch_once)
 
-    async def _send(self, call: Call, once: Callable[[Call], Awaitable[R]]) -> R:
+    async def _send[R: Response](self, call: Call, once: Callable[[Call], Awaitable[R]]) -> R:
         self._check_open()  # the loop of its deadlines may have ended too
         first = self.server
         answers = self._failover.answers
@@ -260,10 +258,10 @@ class HttpTransport:
         try:
             async with await self._route(PROBES, server).request('GET', path, {}, headers, None) as response:
                 return response.status < 500
-        except (aiohttp.ClientError, Unavailable):
+        except aiohttp.ClientError, Unavailable:
             return False
 
-    async def _attempts(self, call: Call, once: Callable[[Call], Awaitable[R]]) -> R:
+    async def _attempts[R: Response](self, call: Call, once: Callable[[Call], Awaitable[R]]) -> R:
         attempt = 0
         is_renewed = False
         while True:
@@ -292,7 +290,7 @@ class HttpTransport:
                 await asyncio.sleep(min(pause, RETRY_AFTER_CAP_S) * (1 + 0.1 * self._env.rng.random()))
             attempt += 1
 
-    async def _observed(self, call: Call, once: Callable[[Call], Awaitable[R]], attempt: int) -> R:
+    async def _observed[R: Response](self, call: Call, once: Callable[[Call], Awaitable[R]], attempt: int) -> R:
         monotonic = self._env.clock.monotonic
         host = self.server.partition('://')[2].rpartition('@')[2]
         code = FAILED

@@ -1,7 +1,5 @@
 """`python -m kcontrol`: one controller manager."""
 
-from __future__ import annotations
-
 import sys
 
 from kcore import imports

@@ -1,7 +1,5 @@
 """Writes the adoptions and releases of dependents that `kcontrol.claim` has decided."""
 
-from __future__ import annotations
-
 from kclient.confirm import outdated_error
 from kclient.errors import Conflict, Invalid, NotFound
 from kcontrol.claim import Claim
@@ -31,14 +29,14 @@ async def adopt_and_release(
         added = {'finalizers': [*others, finalizer]} if finalizer else {}
         try:
             held.append(await c.patch(resource, obj, {'metadata': {'ownerReferences': refs, **added}}))
-        except (NotFound, Invalid):
+        except NotFound, Invalid:
             continue  # deleted, or adopted by another owner: its next event requeues us
     for obj in claim.release:
         refs = _references_without(obj, owner)
         gone = {'finalizers': finalizers_without(obj, finalizer) or None} if finalizer else {}
         try:
             await c.patch(resource, obj, {'metadata': {'ownerReferences': refs or None, **gone}})
-        except (NotFound, Conflict, Invalid):
+        except NotFound, Conflict, Invalid:
             continue
     return held
 

@@ -3,8 +3,6 @@
 Source: kubernetes cmd/kube-controller-manager/names, and the aliases in its help.
 """
 
-from __future__ import annotations
-
 _CANONICAL: dict[str, tuple[str, ...]] = {
     'certificatesigningrequest-approving': ('csrapproving',),
     'certificatesigningrequest-cleaner': ('csrcleaner',),

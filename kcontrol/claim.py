@@ -3,8 +3,6 @@
 Pure; `adoption.adopt_and_release` does the writing. Source: pkg/controller/controller_ref_manager.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

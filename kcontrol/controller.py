@@ -5,8 +5,6 @@ Level-triggered: the function gets a key, never an event, and works from the cac
 Theory: controller-runtime pkg/reconcile/reconcile.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -1,8 +1,6 @@
 """Lets a controller keep an index or a sum over all objects of a resource, updated at each change."""
 
-from __future__ import annotations
-
-from typing import Protocol, TypeVar, cast
+from typing import Protocol, cast
 
 from kcontrol.controller import Ctx
 from kcore.meta.gvk import Resource
@@ -13,10 +11,7 @@ class Follower(Protocol):
     def changed(self, old: Obj | None, new: Obj | None) -> None: ...
 
 
-F = TypeVar('F', bound=Follower)
-
-
-def derived_index(c: Ctx, r: Resource, kind: type[F]) -> F:
+def derived_index[F: Follower](c: Ctx, r: Resource, kind: type[F]) -> F:
     """The controller's single instance of the class `kind`. It is fed every cached object of `r`, and every change."""
     name = kind.__qualname__
     if name not in c.state:

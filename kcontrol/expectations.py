@@ -7,8 +7,6 @@ marked.
 Source of the problem: pkg/controller/controller_utils.go (counts of expected events). Differs: no event counting.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Protocol
 

@@ -3,8 +3,6 @@
 Each figure is declared once, here; a controller says `c.figures.count(JOBS_FINISHED, …)`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from prometheus_client import Counter, Gauge, Histogram

@@ -5,8 +5,6 @@ their node affinity names. A search reads the shortest of the lists that must ho
 result of `kcontrol.volumes.fitting_volumes`, or for a node the smallest.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, insort
 from collections.abc import Container, Iterable, Iterator, Mapping
 from decimal import Decimal

@@ -4,8 +4,6 @@ A controller is healthy unless one of its reconciles has run for too long. It is
 leads.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import AsyncExitStack

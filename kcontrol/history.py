@@ -3,8 +3,6 @@
 Irreversible: a revision is deleted after a read of its owner's spec.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from kclient.confirm import confirm_spec

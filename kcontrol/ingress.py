@@ -3,8 +3,6 @@
 Every manager does this, whether it leads or not, so traffic does not depend on an election.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The API resources that the controllers and the scheduler use beyond those that all components know."""
 
-from __future__ import annotations
-
 from kcore.meta.gvk import Resource
 
 CONTROLLERREVISIONS = Resource('apps', 'v1', 'controllerrevisions', 'ControllerRevision')

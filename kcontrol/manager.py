@@ -4,8 +4,6 @@ Controllers and scheduler are two leaders by two Leases, so that they may live o
 caches when it gains the lease and drops everything when it loses it; its writes pass `LeaderElector.check` first.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any

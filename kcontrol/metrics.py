@@ -1,7 +1,5 @@
 """Metrics of the controller manager under upstream's names."""
 
-from __future__ import annotations
-
 from collections import Counter as Counts
 from collections.abc import Callable, Iterable, Iterator, Mapping
 

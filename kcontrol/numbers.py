@@ -1,7 +1,5 @@
 """Whole numbers or percentages (`IntOrString`), as rollout bounds use them."""
 
-from __future__ import annotations
-
 
 def resolve_percentage(value: int | str | None, total: int, *, up: bool) -> int:
     """Resolve a number or a percentage of `total`, rounded up or down. None is 0. Raises ValueError on other text."""

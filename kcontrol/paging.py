@@ -1,7 +1,5 @@
 """Reads a collection from the API server in pages, because decoding a long list at once would hold the event loop."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 
 from kclient.api import Client

@@ -6,8 +6,6 @@ admission is met once and not five hundred times. Source: pkg/controller/replica
 Irreversible: a workload's pod is deleted after a read of the owner's spec. Its other pods come from the cache.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
@@ -65,7 +63,7 @@ async def create_pods(c: Ctx, owner: Obj, pods: Sequence[Obj], words: PodEventMe
     while rest:
         batch = rest[:size]
         rest = rest[size:]
-        errors = await _all([lambda p=p: create(p) for p in batch])  # type: ignore[misc]
+        errors = await _all([lambda p=p: create(p) for p in batch])
         if errors:
             # A namespace that goes away takes the owner with it: nothing to report, nothing to retry.
             if all(e.has_cause('NamespaceTerminating') for e in errors):
@@ -115,7 +113,7 @@ async def delete_pods(
 async def _delete(c: Ctx, owner: Obj, pod: Obj, words: PodEventMessages, *, conditional: bool) -> None:
     try:
         await c.delete(PODS, pod, conditional=conditional, owner=key_of(owner))
-    except (NotFound, Conflict):
+    except NotFound, Conflict:
         return  # the pod's event brings the next pass
     except ApiError as e:
         c.event(owner, 'Warning', 'FailedDelete', words.not_deleted.format(name=name_of(pod), error=e))

@@ -5,8 +5,6 @@ A template that comes back takes up its old revision with a new number.
 Source: pkg/controller/history/controller_history.go. Differs: the hash is SHA-256, as for ReplicaSets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 
 import orjson

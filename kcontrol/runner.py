@@ -3,8 +3,6 @@
 Nothing outlives the term: caches are built anew by the next leader, so a deposed one holds no stale state.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Indexes that find the objects which a selector matches, and the selectors which match an object."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 

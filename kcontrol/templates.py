@@ -1,7 +1,5 @@
 """Keeps the controllers of a federation's hub away from workloads that run in its members."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

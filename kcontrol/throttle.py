@@ -1,7 +1,5 @@
 """The rate limit of a controller's requests, for `--pace kubernetes`."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """Remembers which change put a key into a controller's queue. The reconcile names it as the cause of its writes."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kcore.contracts.causes import object_reference

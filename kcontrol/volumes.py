@@ -3,8 +3,6 @@
 Source: pkg/controller/volume/persistentvolume/index.go (findBestMatchForClaim), component-helpers storage/volume.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from decimal import Decimal
 

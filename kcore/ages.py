@@ -8,8 +8,6 @@ The wall clock steps when it is set, or when the machine has slept. Timers count
 So after a step, each timer that waits for a date is wrong.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from kcore import routine

@@ -1,7 +1,5 @@
 """Exponential back-off with jitter, as data: the caller sleeps."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Histogram buckets as plain numbers, cheap enough for the path of every write and request."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from itertools import accumulate
 

@@ -1,20 +1,17 @@
 """A cache for functions whose arguments are users' texts, which a number of entries alone does not bound."""
 
-from __future__ import annotations
-
 import dataclasses
 import functools
 from collections.abc import Callable
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
-F = TypeVar('F', bound=Callable[..., Any])
 TEXT_BYTES_MAX = 1 << 20
 """The default limit on the texts in the arguments of one cache. What is parsed from them grows in proportion."""
 FILE_BYTES_MAX = 16 << 20
 """The limit for a cache whose arguments are whole files, such as bundles of certificates."""
 
 
-def sized_cache(entries: int, bytes_max: int = TEXT_BYTES_MAX) -> Callable[[F], F]:
+def sized_cache[F: Callable[..., Any]](entries: int, bytes_max: int = TEXT_BYTES_MAX) -> Callable[[F], F]:
     """Like `functools.lru_cache`, but the cache is emptied whenever it has taken in `bytes_max` of arguments.
 
     Only a miss is measured, so a hit costs no more than with `lru_cache`.

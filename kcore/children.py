@@ -1,7 +1,5 @@
 """Talks to child processes in a way that works on uvloop and on asyncio's loop."""
 
-from __future__ import annotations
-
 import asyncio
 
 

@@ -7,8 +7,6 @@ The interpreter and the dependencies are not copied; `kcore.installation` notice
 Irreversible: a copy is deleted only under the exclusive lock of its `LOCK_FILE`, so no process runs from it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import hashlib

@@ -1,7 +1,5 @@
 """The workers of one queue, whose number grows while all of them hang."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -6,8 +6,6 @@ Times are real instants in a time zone: one that does not exist is left out, and
 Source: github.com/robfig/cron v3.0.1 (parser.go, spec.go, constantdelay.go); time.Date of Go for missing hours.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
@@ -85,7 +83,7 @@ def load_zone(name: str) -> ZoneInfo:
     """Load a time zone by name. Raises ValueError."""
     try:
         return ZoneInfo(name)
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         raise ValueError(f'unknown time zone {name}') from None
 
 

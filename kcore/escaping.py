@@ -4,8 +4,6 @@ A command escapes all text that it prints, so that no message has to think of it
 stay raw in kubectl, are printed inside `raw()`. Bytes that go to a stream's `buffer`, such as logs, are not touched.
 """
 
-from __future__ import annotations
-
 import io
 import sys
 from collections.abc import Iterator

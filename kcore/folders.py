@@ -1,7 +1,5 @@
 """Where Kubeling keeps a user's files outside the data directories."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

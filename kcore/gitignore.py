@@ -1,7 +1,5 @@
 """Keeps data directories, which hold keys and Secrets, out of Git. Source: gitignore(5)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

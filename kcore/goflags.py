@@ -1,7 +1,5 @@
 """The command line of a Go program that takes only flags: `-name`, `--name`, `--name=value` and `--name value`."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple

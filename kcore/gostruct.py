@@ -9,21 +9,18 @@ another: `discovery_url: Annotated[str, 'discoveryURL'] = ''`. The types are `st
 (base64), `timedelta` (`1m30s`), `Any`, `tuple[X, ...]`, `dict[str, X]`, `X | None` and further dataclasses.
 """
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 from functools import cache, partial
 from types import NoneType, UnionType
-from typing import Annotated, Any, TypeVar, get_args, get_origin, get_type_hints
+from typing import Annotated, Any, get_args, get_origin, get_type_hints
 
 import orjson
 
 from kcore.meta.times import duration_ns
 
-T = TypeVar('T')
 _Reader = Callable[[Any], Any]
 _INT64 = range(-(2**63), 2**63)
 _WORDS = {str: 'a string', bool: 'a boolean', int: 'an integer', float: 'a number', list: 'a list', dict: 'an object'}
@@ -38,7 +35,7 @@ class Mismatch(ValueError):
         self.path = path
 
 
-def read(kind: type[T], value: Any, *, strict: bool = False, any_case: bool = False) -> T:
+def read[T](kind: type[T], value: Any, *, strict: bool = False, any_case: bool = False) -> T:
     """Parsed JSON or YAML as a value of this type. Raises Mismatch.
 
     strict: refuse unknown fields, as Kubernetes does in most configuration files.
@@ -49,7 +46,7 @@ def read(kind: type[T], value: Any, *, strict: bool = False, any_case: bool = Fa
     return found
 
 
-def read_json(kind: type[T], text: bytes | str, *, any_case: bool = False) -> T:
+def read_json[T](kind: type[T], text: bytes | str, *, any_case: bool = False) -> T:
     """JSON text as a value of this type. Raises Mismatch."""
     try:
         value = orjson.loads(text)

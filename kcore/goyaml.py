@@ -5,8 +5,6 @@ and text here. What one tool writes without quotes must mean the same to the oth
 since YAML knows no pairs of surrogates. Source: sigs.k8s.io/yaml, goyaml.v2 (resolve.go, encode.go).
 """
 
-from __future__ import annotations
-
 import base64
 import codecs
 import json
@@ -310,7 +308,7 @@ def _json(text: bytes | str, decoder: json.JSONDecoder) -> list[Any] | None:
         while (space := _SPACE.match(text, at)) and space.end() < len(text):
             value, at = decoder.raw_decode(text, space.end())
             documents.append(value)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     may_be_too_deep = text.count('{') + text.count('[') >= yamltree.DEPTH_MAX
     return None if may_be_too_deep and _is_too_deep(documents) else documents

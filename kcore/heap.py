@@ -12,8 +12,6 @@ The size is measured in resident bytes and in allocated objects. Bytes alone wou
 again: a collection leaves holes between the live objects, which stay resident while new garbage fills them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys

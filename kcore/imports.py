@@ -4,8 +4,6 @@ A cluster imports over a thousand modules. They allocate many objects and free a
 imports finds nothing. Everything that a block changes is restored when it ends.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import sys

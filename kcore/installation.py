@@ -6,8 +6,6 @@ A process must import this module while its files are intact.
 Edited sources of a checkout and new bytecode are no change, and neither are the same files installed again.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -6,8 +6,6 @@ Code derives the family from the address. Code that works with one family alone,
 The holder of pod networks imports this module, so it uses only quick parts of the standard library.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import socket
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ All builds take the same way, through the C library, so the way that is tested i
 Source: the manual pages memfd_create(2), pidfd_open(2), pidfd_send_signal(2) and mallopt(3).
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

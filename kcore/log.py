@@ -6,8 +6,6 @@ error = a human should act, warning = degraded but handled, info = state changed
 Secret data, never whole objects.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import sys

@@ -13,8 +13,6 @@ sampling, so on a busy machine the signal can be later still.
 Source: setitimer(2).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars
@@ -28,7 +26,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from itertools import islice
 from types import CodeType, FrameType
-from typing import Any, TypeVar
+from typing import Any
 
 import structlog
 
@@ -50,11 +48,10 @@ FILE_VARIABLE = 'KUBELING_HOLDS_FILE'
 _RELOAD_S = 60.0
 """The timer restarts with this when it expires. What is left of it tells the handler how late it runs."""
 
-F = TypeVar('F', bound=Callable[..., Any])
 _DESCRIBERS: dict[CodeType, Callable[[Any], str]] = {}
 
 
-def serves_requests(describe: Callable[[Any], str]) -> Callable[[F], F]:
+def serves_requests[F: Callable[..., Any]](describe: Callable[[Any], str]) -> Callable[[F], F]:
     """Mark a function whose first argument is a request, so that a hold inside it names the request.
 
     The function is not wrapped. `describe` runs in a signal handler: it must not raise, nor return a secret.

@@ -1,7 +1,5 @@
 """The measurements of `kcore.loop_delay` as Prometheus metrics."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from prometheus_client.core import HistogramMetricFamily, Metric

@@ -1,7 +1,5 @@
 """The objects in a text of manifests, as kubectl finds them. `kctl` and the dashboard both read by these rules."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Iterator

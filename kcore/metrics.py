@@ -1,7 +1,5 @@
 """Prometheus metrics without a global registry: fifty clusters fit into one process."""
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Callable, Iterable, Iterator

@@ -4,8 +4,6 @@ Pydantic's messages speak of Python's types and of our classes, which the user h
 repeated, because it may be a secret.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 

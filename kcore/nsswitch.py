@@ -1,7 +1,5 @@
 """The C library's sources of host names. Source: nsswitch.conf(5), nss-resolve(8)."""
 
-from __future__ import annotations
-
 import re
 
 

@@ -4,8 +4,6 @@ As a program, `python own_code.py MODULE ARGUMENTS…` runs a module from the fo
 The shims import this module, so it must stay quick to import.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

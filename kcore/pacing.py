@@ -1,11 +1,9 @@
 """Runs work that can pause (see `kcore.steps`) between the other work of the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 
-from kcore.steps import TURN_ROWS, SteppedJob, Steps, T
+from kcore.steps import TURN_ROWS, SteppedJob, Steps
 
 SHARED_ROWS_MIN = 128
 """A `SharedPacer` ignores a lower cost, because counting needs a callback in the next iteration."""
@@ -52,14 +50,14 @@ class SharedPacer:
         self._cost = 0
 
 
-async def finish(job: SteppedJob[T]) -> T:
+async def finish[T](job: SteppedJob[T]) -> T:
     with contextlib.closing(job):
         while not job.advance():  # noqa: ASYNC110 — this lets other work run, and waits for nothing
             await asyncio.sleep(0)
     return job.result
 
 
-async def run_in_slices(steps: Steps[T]) -> T:
+async def run_in_slices[T](steps: Steps[T]) -> T:
     """Do the work. Short work is done without a pause."""
     return await finish(SteppedJob(steps))
 

@@ -3,8 +3,6 @@
 A program that listens on all addresses answers at every address of 127.0.0.0/8, so also at those of a cluster.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from _thread import get_native_id

@@ -6,8 +6,6 @@ same for the session's autogroup.
 Source: sched_setattr(2), sched(7) and Linux's Documentation/scheduler/sched-eevdf.rst.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import struct

@@ -12,7 +12,7 @@ import functools
 import gc
 import os
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from kcore import heap, log, loop_delay
 from kcore.env import Env
@@ -28,12 +28,11 @@ GC_THRESHOLDS = (10_000, 3, 500)
 garbage has none. The second number bounds a pass over the young generations to 50,000 objects, or about 30 ms.
 `kcore.heap` sees to the old generation."""
 
-C = TypeVar('C', bound='Config')
 Ready = Callable[[], None]
-Run = Callable[[C, Env, Ready], Awaitable[None]]
+type Run[C: Config] = Callable[[C, Env, Ready], Awaitable[None]]
 
 
-def main(component: str, run: Run[C], config: C, *, ready: Ready = lambda: None) -> int:
+def main[C: 'Config'](component: str, run: Run[C], config: C, *, ready: Ready = lambda: None) -> int:
     """Run a component on uvloop (where there is one) until it ends or is signalled. Returns the exit code."""
     keep_descriptors()
     raise_open_files()

@@ -1,7 +1,5 @@
 """The wire format of Protocol Buffers, without schemas. Source: protobuf.dev/programming-guides/encoding."""
 
-from __future__ import annotations
-
 from typing import Any
 
 _VARINT_BYTES_MAX = 10

@@ -5,8 +5,6 @@ Its last pass can be quadratic in the size of the program, so a trial with littl
 Source: google/re2, re2/{parse,simplify,compile,prog}.cc.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

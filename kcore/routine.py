@@ -4,8 +4,6 @@ In production they are plain timers. A cluster in virtual time sets `ACTIVITY`. 
 change once the cluster is quiet, so an idle day costs no CPU. Work that is due at a certain time needs a plain timer.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager

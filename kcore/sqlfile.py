@@ -1,7 +1,5 @@
 """Damage in SQLite files. SQLite has no checksums, so the owner of a file keeps one of its rows."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import zlib

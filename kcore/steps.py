@@ -4,10 +4,7 @@ Such work is a generator that yields the cost of what it has just done. The unit
 two microseconds. Shared state may change at every `yield`, so no scan of a table or a dictionary may be open there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
-from typing import Generic, TypeVar
 
 TURN_ROWS = 4_096
 """The cost at which work pauses for one event-loop iteration."""
@@ -16,11 +13,10 @@ PAUSE = 1 << 62
 ROW_BYTES = 1024
 """The bytes of values that cost as much as a row."""
 
-T = TypeVar('T')
-Steps = Generator[int, None, T]
+type Steps[T] = Generator[int, None, T]
 
 
-class SteppedJob(Generic[T]):
+class SteppedJob[T]:
     """A running computation that advances in steps. Finish it or close it."""
 
     result: T
@@ -49,7 +45,7 @@ class SteppedJob(Generic[T]):
         self._steps.close()
 
 
-def at_once(steps: Steps[T]) -> T:
+def at_once[T](steps: Steps[T]) -> T:
     """Do the work without a pause."""
     job = SteppedJob(steps)
     while not job.advance():

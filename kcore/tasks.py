@@ -15,21 +15,18 @@ or the task handles its own errors.
 Nothing else above `Env` calls `asyncio.create_task` (a tidy test checks that).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
 import signal
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 import structlog
 
 from kcore.backoff import Backoff
 from kcore.env import Env
 
-T = TypeVar('T')
 log = structlog.get_logger('kcore.tasks')
 
 EXIT_DAMAGED = os.EX_DATAERR
@@ -101,7 +98,7 @@ async def restarting(name: str, start: Callable[[], Awaitable[object]], backoff:
         await asyncio.sleep(backoff.next())
 
 
-def start(group: asyncio.TaskGroup, name: str, coro: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+def start[T](group: asyncio.TaskGroup, name: str, coro: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     """A named task in `group`; if it raises, the group is cancelled."""
     return group.create_task(coro, name=name)
 
@@ -119,7 +116,7 @@ def start_restarting(
     return start(group, name, restarting(name, run, Backoff(0.1, 10.0, env.rng)))
 
 
-def start_detached(name: str, coro: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+def start_detached[T](name: str, coro: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
     """A task that its owner cancels and awaits by hand (`stop`); for objects with `start`/`close` of their own."""
     return asyncio.get_running_loop().create_task(coro, name=name)
 

@@ -1,7 +1,5 @@
 """What a command does when its terminal closes: it cleans up as at Ctrl-C, or it finishes its work."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from types import FrameType

@@ -1,7 +1,5 @@
 """A concurrency limit whose slots expire, so that no task waits long for one that hangs."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AbstractAsyncContextManager
 

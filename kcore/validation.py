@@ -4,8 +4,6 @@ The package `pydantic` does this for every type, but importing it would be a thi
 validates in both cases, so conversions and errors are the same. Code that no start needs uses `pydantic` itself.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import inspect
 import os

@@ -1,7 +1,5 @@
 """Finds the line and column of a field in YAML or JSON text, for the message of an error."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 import yaml

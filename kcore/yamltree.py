@@ -4,8 +4,6 @@ PyYAML's own composer is recursive C, which a deeply nested text brings down tog
 constructors take half a minute for some megabytes. Source of the rules and of the texts of errors: sigs.k8s.io/yaml.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field

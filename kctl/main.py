@@ -4,8 +4,6 @@ Start-up is lazy: naming a verb imports that verb's module and nothing else, so 
 A verb is one file in `kctl/verbs/` with a `command`, and one line in SECTIONS.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterable, Mapping, Sequence
@@ -188,7 +186,7 @@ def _run(words: list[str], terminal: Terminal | None) -> int:
         return fail(e.text())
     except (Unreachable, ObjectFailures) as e:
         return fail(with_advice(str(e), words))
-    except (KeyboardInterrupt, click.Abort):
+    except KeyboardInterrupt, click.Abort:
         return 130
     except output.Lost:
         return 0  # `Terminal.exit_code` reports it

@@ -1,7 +1,5 @@
 """Output formats: the server's Table, YAML, JSON, names, custom columns and JSONPath."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Sequence

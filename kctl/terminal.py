@@ -1,7 +1,5 @@
 """The commands that differ from the rule of `kcore.terminal` when their output is lost or their terminal closes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kcore import output, terminal

@@ -1,7 +1,5 @@
 """`python -m kingress`: one process of the ingress proxy."""
 
-from __future__ import annotations
-
 import sys
 
 from kcore import imports

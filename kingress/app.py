@@ -1,7 +1,5 @@
 """One process of the ingress proxy."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

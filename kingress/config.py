@@ -1,7 +1,5 @@
 """Settings of the ingress proxy."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kcore.contracts.clusterdns import CLUSTER_DOMAIN

@@ -1,7 +1,5 @@
 """Watches the API, plans after each change that matters, and hands the result to the server and the writer."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Opens connections to backends: directly into the pods' networks where they have their own, else from the host's."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import socket

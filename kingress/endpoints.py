@@ -1,7 +1,5 @@
 """The endpoints of Service ports. They are kept outside the routing table, so a rollout rebuilds nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kclient.informer import Informer

@@ -1,7 +1,5 @@
 """Sends the statuses, Services and warnings of the latest plan. Only the process that holds the lease runs it."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import NoReturn
 

@@ -1,7 +1,5 @@
 """`python -m knode`: one node agent in this process."""
 
-from __future__ import annotations
-
 import sys
 
 from kcore import imports

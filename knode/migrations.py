@@ -6,8 +6,6 @@ finds the disk full leaves the rest to the next one. `knode.logs.store.migration
 Irreversible: a layer without a checksum gets that of its present files, under its lock. Earlier damage stays unseen.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -79,6 +77,6 @@ def _unchecked(directory: Path, env: Env) -> dict[str, Any]:
     """The metadata of a layer without a checksum; empty for any other."""
     try:
         metadata = read_state(env.disk, directory / METADATA)
-    except (FileNotFoundError, NotADirectoryError, Damaged):  # the store takes such a layer for missing
+    except FileNotFoundError, NotADirectoryError, Damaged:  # the store takes such a layer for missing
         return {}
     return {} if 'checksum' in metadata else metadata

@@ -4,8 +4,6 @@ A member takes either etcd's flags or its own (`kstore.config`), whichever the c
 either, the script `kstore` takes etcd's, and `python -m kstore` its own.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 

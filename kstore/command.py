@@ -4,8 +4,6 @@ Its encoding is the msgpack array `[client, sequence, acked, retry, action, *arg
 A member that knows who sent it stamps it: `[[name, since], command]`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum
@@ -102,7 +100,7 @@ class Command:
                 fields = fields[1]
             client, sequence, acked, retry, number, *arguments = fields
             action = _ACTIONS[number]
-        except (ValueError, TypeError, LookupError):
+        except ValueError, TypeError, LookupError:
             raise BadRequest('malformed command') from None
         if not (type(client) is type(sequence) is type(acked) is int and 0 <= client < 1 << 64 and sequence >= 0):
             raise BadRequest('malformed command')

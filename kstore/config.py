@@ -1,7 +1,5 @@
 """The settings of one store member; every relation between them is checked here, before anything starts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 Two members that wrote one log would destroy acknowledged writes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

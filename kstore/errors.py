@@ -4,8 +4,6 @@
 has the body `[message, details]`, which `from_wire` turns into the same exception on the client's side.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, ClassVar
 

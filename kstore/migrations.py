@@ -3,8 +3,6 @@
 `kstore.engine.migrations` has the tables. The log and snapshots need none: each version only adds to the one before.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The data types of the store's clients: key-values, events and replies. They are plain tuples, as on the wire."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import IntEnum, IntFlag
 from typing import Any, NamedTuple

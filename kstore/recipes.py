@@ -14,8 +14,6 @@ key's mod revision: a late deletion cannot release a later acquisition.
 Source: etcd client/v3/concurrency; Kleppmann, "How to do distributed locking" (2016).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Coroutine, Sequence
 from typing import Any, Self

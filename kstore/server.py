@@ -1,7 +1,5 @@
 """A store member as a process: disk and socket around `kstore.member.member`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

@@ -1,7 +1,5 @@
 """The URLs by which etcd's flags and its Cluster service name the addresses of a member."""
 
-from __future__ import annotations
-
 import re
 
 _HOST = r'\[[0-9a-fA-F:.]{2,45}\]|(?:[\w-]{1,63}\.){0,20}[\w-]{1,63}\.?'

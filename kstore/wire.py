@@ -11,8 +11,6 @@ Replies carry results that were packed once, when the command was applied: `repl
 Numbers below are the protocol: extend them, never renumber.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Callable
@@ -156,7 +154,9 @@ class Hello:
         _, version, role, cluster, member, address, level, proof = [*value, *('', 1, b'')[len(value) - 5 :]][:8]
         if version != VERSION:
             raise ProtocolError(f'protocol version {version!r} is not supported, this is {VERSION}')
-        if role not in (Role.CLIENT, Role.PEER) or not all(isinstance(n, int) for n in (cluster, member, level)):
+        if role not in (Role.CLIENT, Role.PEER) or not (
+            isinstance(cluster, int) and isinstance(member, int) and isinstance(level, int)
+        ):
             raise ProtocolError('malformed hello')
         address = address if isinstance(address, str) else ''
         proof = proof if isinstance(proof, bytes) else b''

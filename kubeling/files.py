@@ -1,7 +1,5 @@
 """Files that a command line names, and the scripts that Kubeling writes."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -4,8 +4,6 @@ The components record these gaps; see `kcore.contracts.gaps`. A run also judges 
 They learn of it from their environment, and copy their gaps into a directory of the run, its *collection*.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 pytest loads it in every run, so it imports `kubeling.gaps` only once an option or a cluster needs that.
 """
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from dataclasses import asdict

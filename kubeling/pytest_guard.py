@@ -4,8 +4,6 @@ The guard begins before the test's first fixture, and ends after its last. Other
 It is loaded for the first such test, and in the controller of pytest-xdist, which needs no cluster.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Generator, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
@@ -78,15 +76,15 @@ class GuardPlugin:
             self._blocks.enter_context(pointing_at(self._local_kubeconfig))
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_setup(self) -> Generator[None, Any, None]:
+    def pytest_runtest_setup(self) -> Generator[None, Any]:
         _fail_for_refusals((yield))
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_call(self) -> Generator[None, Any, None]:
+    def pytest_runtest_call(self) -> Generator[None, Any]:
         _fail_for_refusals((yield))
 
     @pytest.hookimpl(hookwrapper=True)
-    def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
+    def pytest_runtest_teardown(self) -> Generator[None, Any]:
         _fail_for_refusals((yield))
         self.leave()
 

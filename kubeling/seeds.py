@@ -1,7 +1,5 @@
 """What the pytest plugin tells test clusters without importing them: their seeds, their start, and their loop."""
 
-from __future__ import annotations
-
 import random
 from datetime import UTC, datetime
 

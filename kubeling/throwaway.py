@@ -4,8 +4,6 @@ A second process, the keeper, runs the cluster in a session of its own. The two 
 when the socket closes, and the user's process cleans up when the keeper has died. So either one may get SIGKILL.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import logging

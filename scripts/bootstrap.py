@@ -22,7 +22,7 @@ VENV = os.path.normpath(os.path.join(ROOT, os.environ.get('KUBELING_VENV') or '.
 BIN = os.path.join(VENV, 'bin')
 PYTHON = os.path.join(BIN, 'python')
 OLDEST_GLIBC = (2, 28)
-SUPPORTED = 'CPython on macOS, and on Linux with glibc %d.%d or newer, on x86_64 or aarch64' % OLDEST_GLIBC
+SUPPORTED = 'CPython on macOS, and on Linux with glibc {}.{} or newer, on x86_64 or aarch64'.format(*OLDEST_GLIBC)
 SELDOM_IMPORTED = (
     'site-packages/(.*/tests|fontTools|kubernetes(_asyncio)?|matplotlib|mypyc?|numpy|PIL|playwright|setuptools)/'
 )
@@ -71,7 +71,7 @@ def digest(lock):
         found = os.stat(PYTHON)
     except OSError:
         return ''
-    which = '%s %d %d' % (os.path.realpath(PYTHON), found.st_size, found.st_mtime_ns)
+    which = f'{os.path.realpath(PYTHON)} {found.st_size} {found.st_mtime_ns}'
     return hashlib.sha256(text + which.encode()).hexdigest()
 
 
@@ -84,7 +84,7 @@ def installed(stamp):
 
 
 def run(argv, step):
-    done = subprocess.run(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, cwd=ROOT)
+    done = subprocess.run(argv, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, cwd=ROOT, check=False)
     if done.returncode != 0:
         sys.stderr.write(done.stdout.decode(errors='replace')[-4000:] + '\n')
         fail(step + ' failed; what the command printed stands above.')

@@ -3,8 +3,6 @@
 Tests that need protobuf messages are skipped. An expected error matches any error. Each failure is one line.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections import Counter, defaultdict

@@ -5,8 +5,6 @@ a cluster is started and stopped again. Each check is a small shell script; `$K`
 a namespace of its own. A check passes when the script ends with 0.
 """
 
-from __future__ import annotations
-
 import argparse
 import concurrent.futures
 import contextlib

@@ -5,8 +5,6 @@ No cluster is needed: a server of its own keeps everything in memory. Definition
 as `kubectl apply` does. Each refusal is a line `file: kind name: reason`; the exit code is 1 if there is one.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import http.client

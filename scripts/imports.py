@@ -5,8 +5,6 @@ A circle is a set of files that all reach each other by imports. A part is a dir
 file. An arrow leads from one part to another that it imports.
 """
 
-from __future__ import annotations
-
 import argparse
 import ast
 from collections.abc import Container, Iterator, Mapping

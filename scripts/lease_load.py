@@ -4,8 +4,6 @@ Each member has one stream of renewals and one writer, both in etcd's protocol. 
 its time to live, as by etcd's clients. The exit code is 1 if a lease is lost.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import itertools

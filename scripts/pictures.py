@@ -1,7 +1,5 @@
 """Make the pictures of the README and the manual from real runs, in docs/pictures. It needs Chromium."""
 
-from __future__ import annotations
-
 import argparse
 import base64
 import contextlib

@@ -4,8 +4,6 @@ A table of those pages follows the line `<!-- rows from the evidence -->`, and o
 It gets the rows of each table of the evidence that has all those headings, and a link to that table's section.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import sys

@@ -1,7 +1,5 @@
 """Settings for all tests: Hypothesis is seeded, and the files that a run leaves are searched for secrets."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

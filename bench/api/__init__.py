@@ -4,8 +4,6 @@
 `--vs etcd`, creates, gets and patches are also measured on etcd.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 import tempfile

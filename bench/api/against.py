@@ -4,8 +4,6 @@ Both servers run on one core, with their storage in memory, and get the same req
 is the median of the rounds' ratios, this tree over the other. Both use this tree's interpreter and client.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os

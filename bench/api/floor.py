@@ -1,7 +1,5 @@
 """A plain aiohttp server that returns a fixed pod, with the API server's flags, event loop and TLS settings."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

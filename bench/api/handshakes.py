@@ -1,7 +1,5 @@
 """A storm of new TLS connections with client certificates, and the gets of an established connection meanwhile."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import multiprocessing

@@ -1,7 +1,5 @@
 """The load that the benchmarks put on an API server, and its figures."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Iterator
 

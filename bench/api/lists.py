@@ -1,7 +1,5 @@
 """Lists of a large cluster: whole, in pages and by selector; and the memory of its objects."""
 
-from __future__ import annotations
-
 import re
 
 import orjson

@@ -1,7 +1,5 @@
 """Requests for single pods. Reads go round all the pods that were created."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

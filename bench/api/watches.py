@@ -1,7 +1,5 @@
 """Events to many watchers, and what watchers cost a write that concerns none of them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -6,8 +6,6 @@ patterns, such as `get-pods`, `*-custom` or `*/json-http1`. `--cores` and `--api
 are measured in turn.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """A kind with two versions, and its conversion webhook."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 

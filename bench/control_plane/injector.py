@@ -1,7 +1,5 @@
 """A mutating webhook that adds a sidecar to each new pod."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import tempfile

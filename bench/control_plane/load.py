@@ -3,8 +3,6 @@
 It runs on callbacks, decodes no object, and is the same for every side.
 """
 
-from __future__ import annotations
-
 import math
 import select
 import socket

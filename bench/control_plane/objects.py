@@ -1,7 +1,5 @@
 """The objects of the benchmark, and the requests for them. They are encoded before the measurement."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

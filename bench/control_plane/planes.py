@@ -1,7 +1,5 @@
 """Starts the control planes that are compared. Each has three store members, its controllers and its scheduler."""
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 import time
@@ -9,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import psutil
 
@@ -34,7 +32,6 @@ from scripts.lab.upstream import (
 from scripts.lab.usage import cpu_s
 from scripts.lab.waiting import until_sync
 
-T = TypeVar('T')
 NODE_GRACE_S = 3600
 """The controllers' grace period for nodes, long enough that nodes without agents stay Ready."""
 QUIET_S, QUIET_SHARE, SETTLE_MAX_S = 0.1, 0.15, 20.0
@@ -86,7 +83,7 @@ class Plane:
                 return
 
 
-def wait_for(what: str, look: Callable[[], T]) -> T:
+def wait_for[T](what: str, look: Callable[[], T]) -> T:
     """The first true value that `look` returns. Raises WrongAnswer."""
     return until_sync(look, within_s=START_S, every_s=0.05, what=what, failure=WrongAnswer)
 

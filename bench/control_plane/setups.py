@@ -1,7 +1,5 @@
 """The numbers of cores and of API processes with which the control planes are measured."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 No response header is decoded. The caller judges an answer by its body.
 """
 
-from __future__ import annotations
-
 import functools
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """The work that one control plane is given, and what it costs."""
 
-from __future__ import annotations
-
 import contextlib
 import datetime
 import itertools

@@ -3,8 +3,6 @@
 The input is JSON. Each call has the name of a module of this package, that of a function, and its arguments.
 """
 
-from __future__ import annotations
-
 import importlib
 import json
 import sys

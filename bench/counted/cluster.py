@@ -1,7 +1,5 @@
 """The rows of a test cluster. A request is counted with its client, and with all that the controllers do about it."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 
 from bench.counted.marks import counting

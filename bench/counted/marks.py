@@ -1,7 +1,5 @@
 """Marks the two ends of the counted part of a run."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import json

@@ -1,7 +1,5 @@
 """The store's rows: three members and their clients in one process, with real files and a simulated network."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc
@@ -10,7 +8,7 @@ import tempfile
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from bench.counted.marks import counting
 from kcore import log
@@ -23,7 +21,6 @@ from kstore import server
 from kstore.client import StoreClient
 from kstore.config import StoreConfig
 
-T = TypeVar('T')
 HOSTS = {number: f'127.0.0.{number}' for number in (1, 2, 3)}
 PORT = 2390
 VALUE = b'x' * 256
@@ -46,7 +43,7 @@ class _Loop(SimLoop):
     def _reorder(self) -> None:
         """Shuffle nothing, since that would be counted."""
 
-    def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
+    def run_in_executor[T](self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:  # type: ignore[override]
         done: asyncio.Future[T] = self.create_future()
         done.set_result(func(*args))
         return done
@@ -59,7 +56,7 @@ class _QuickDisk(RealDisk):
     def quick(self) -> bool:
         return True
 
-    def sync_now(self, call: Callable[..., T], *args: Any) -> T:
+    def sync_now[T](self, call: Callable[..., T], *args: Any) -> T:
         return call(*args)
 
 

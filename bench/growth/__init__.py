@@ -7,8 +7,6 @@ size, so their `growth` is 1 if the size does not matter. `bench.growth.holds` s
 A new case is one entry in `CASES` of a module here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Growth of what the API server does: old versions, large objects, many objects, large definitions."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

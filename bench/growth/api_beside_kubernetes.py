@@ -3,8 +3,6 @@
 Neither has controllers. `waited_ms` is the slowest response to another client, which keeps asking for a namespace.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import tempfile

@@ -1,7 +1,5 @@
 """A client with which `bench growth` fills and reads an API server, ours or that of Kubernetes."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
@@ -9,7 +7,7 @@ import os
 import tempfile
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import aiohttp
 import orjson
@@ -18,8 +16,6 @@ from bench.common import kstore
 from kapi.storage.encryption import KEY_BYTES
 from kcore.meta.objects import Obj
 from scripts.lab.apiserver import MANY_IN_FLIGHT, Server, serving
-
-T = TypeVar('T')
 
 JSON = 'application/json'
 PROTOBUF = 'application/vnd.kubernetes.protobuf'
@@ -120,7 +116,7 @@ class ApiClient:
                 await asyncio.sleep(POLL_S)
 
 
-async def patiently(request: Callable[[], Awaitable[T]]) -> T:
+async def patiently[T](request: Callable[[], Awaitable[T]]) -> T:
     """Repeat a request while its kind is not served yet, or while Kubernetes fills its cache of the kind."""
     async with asyncio.timeout(PATIENCE_S):
         while True:

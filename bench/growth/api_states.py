@@ -1,7 +1,5 @@
 """What real clusters have many of. Each state can be filled, read as a whole, and changed by one small operation."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -16,8 +16,6 @@ A server in the benchmark's own process needs `with loop_delay.monitored():` ins
 as its pid. Its clients then count too, if they share the loop.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

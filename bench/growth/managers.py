@@ -5,8 +5,6 @@ they have caught up. `grown_mb` is what they then have in memory beyond those of
 is the creation of one more object.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import os

@@ -1,7 +1,5 @@
 """Growth of what node agents do: pods of many containers, and logs that are written fast."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """Growth of what one store member does: many keys, large values, leases, watchers and users."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

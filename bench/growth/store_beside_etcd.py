@@ -1,7 +1,5 @@
 """The CPU time of one store member for work beside a large state. With `--vs etcd`, an etcd member does the same."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Fills a store and opens watches in bulk, through etcd's protocol, so that the same code loads etcd too."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence

@@ -4,8 +4,6 @@ The figures are the CPU of the whole cluster: until all pods run and the cluster
 namespaces are deleted. The small operation is a new Deployment of one pod beside them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ The images are built from Debian's busybox-static, nginx, wrk and python3, and s
 `sandboxes` compares the tracing sandbox with the namespace sandbox and with PRoot.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The inner loop: a change to the last COPY, `kctl image build` with its load into a node, and a pod of the result."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

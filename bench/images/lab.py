@@ -1,7 +1,5 @@
 """What the parts of the benchmark share: the registry, a scratch directory and clocks."""
 
-from __future__ import annotations
-
 import contextlib
 import resource
 import time

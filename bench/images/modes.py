@@ -4,8 +4,6 @@ The ratios are to the loopback mode, or with `--against` to another checkout. Th
 a drift of the machine hits all.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import statistics

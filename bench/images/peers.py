@@ -3,8 +3,6 @@
 Their starts run `true` to its end, so they include the teardown. The CPU time of podman's detached conmon is missing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """100 pods of one image beside 100 `host:` pods: CPU time of the whole cluster, memory and disk space."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Pulling and unpacking into an empty store, beside GNU tar on the same layers."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import tempfile

@@ -4,8 +4,6 @@ All three run the same image, in turn. Clients and servers have a pod each, or a
 A program's time is taken inside the sandbox, so it does not include `kctl exec`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import csv
@@ -17,7 +15,7 @@ import subprocess
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from bench.common import CannotRun, now
 from bench.figures import Figures, emit
@@ -50,7 +48,6 @@ began = time.monotonic()
 subprocess.run(['sh', '-ec', sys.argv[1]], cwd='/', stdout=subprocess.DEVNULL, check=True)
 print(time.monotonic() - began)
 """
-T = TypeVar('T')
 
 
 class Ports(NamedTuple):
@@ -92,7 +89,7 @@ def measure(lab: Lab) -> None:
         _compare(lab, 'start of a pod', clusters, lambda data: asyncio.run(_start_pods(lab, data)))
 
 
-def _compare(lab: Lab, case: str, sides: Mapping[str, T], once: Callable[[T], dict[str, float]]) -> None:
+def _compare[T](lab: Lab, case: str, sides: Mapping[str, T], once: Callable[[T], dict[str, float]]) -> None:
     figures = {name: Figures() for name in sides}
     for _ in range(lab.settings.runs):
         for name, side in sides.items():

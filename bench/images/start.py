@@ -1,7 +1,5 @@
 """Starting `busybox sleep` in an open sandbox, until it runs. CPU time is that of caller, shim and container."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from pathlib import Path

@@ -4,8 +4,6 @@ The machine's CPU time per request shows what bounds a path: softirq is the kern
 that of loopback is the agent's relay.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Scheduling throughput: upstream's scheduler_perf workloads without the API, and one case through API and store."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from bench.common import Settings

@@ -3,8 +3,6 @@
 Bindings and evictions succeed at once, and back-offs are skipped. The placements are checked afterwards.
 """
 
-from __future__ import annotations
-
 import gc
 import random
 import time

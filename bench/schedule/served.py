@@ -4,8 +4,6 @@ The rate counts from the first binding to the last. Most `Scheduled` events foll
 `with_events_per_s` counts until the last of them, and `events_cpu_us` is that phase's CPU time in all processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

@@ -4,8 +4,6 @@ Source of the first nine: test/integration/scheduler_perf of Kubernetes v1.36.2.
 cases with 5,000 nodes, per node. bench/README.md lists upstream's names.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from functools import partial

@@ -4,8 +4,6 @@ Run it with `python replicated_config.py --kubeconfig FILE`. It uses an informer
 `kubeling.client`. Copies carry `example.com/copy-of` and are removed with their original.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 from pathlib import Path
@@ -86,7 +84,7 @@ class Replicator:
         for namespace, copy in copies.items():
             try:
                 await self.client.delete(CONFIGMAPS, name_of(copy), namespace, uid=copy['metadata']['uid'])
-            except (NotFound, Conflict):
+            except NotFound, Conflict:
                 continue
 
     async def _keep(self, origin: Obj, key: str, namespace: str, copy: Obj | None) -> None:

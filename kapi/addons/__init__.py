@@ -1,7 +1,5 @@
 """The built-in add-ons as data: one manifest each, named like its file. `kapi/loops/addons.py` installs them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from importlib import resources
 

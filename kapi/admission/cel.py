@@ -1,7 +1,5 @@
 """CEL in admission: the expressions of one policy, or the match conditions of one webhook, on one request."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any

@@ -4,10 +4,7 @@ An evaluation cannot wait. When it needs a decision that has not been made, it e
 authorizers are asked, and it runs again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from kapi.admission.chain import Attributes
 from kapi.authn.user import AUTHENTICATED, User
@@ -15,7 +12,6 @@ from kapi.authz import union
 from kapi.errors import Forbidden
 from kcore.cel.library.authorizer import AuthorizationCheck, Authorizer, Decision, ResourceCheck
 
-T = TypeVar('T')
 DECISIONS_MAX = 100
 """The most distinct authorization checks that the expressions of one write may make."""
 
@@ -89,7 +85,7 @@ class Decisions:
         groups = ('system:serviceaccounts', f'system:serviceaccounts:{namespace}', AUTHENTICATED)
         return User(f'system:serviceaccount:{namespace}:{name}', groups)
 
-    async def during(self, work: Callable[[], T]) -> T:
+    async def during[T](self, work: Callable[[], T]) -> T:
         """Run `work`, and repeat it after making each authorization decision that it lacked.
 
         Its warnings and annotations count once.

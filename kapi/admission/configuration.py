@@ -3,8 +3,6 @@
 Source: apiserver pkg/admission/config.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial

@@ -4,8 +4,6 @@
 pkg/admission/plugin/{policy,webhook}/manifest.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@ Pure but for namespace labels.
 Source: apiserver pkg/admission/plugin/webhook/{predicates,rules}.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
 

@@ -3,8 +3,6 @@
 Source: apiserver pkg/admission/plugin/webhook/mutating/dispatcher.go, plugin/policy/mutating/dispatcher.go.
 """
 
-from __future__ import annotations
-
 from kapi.admission.chain import Attributes
 from kapi.admission.reinvocation import Reinvocation
 from kapi.admission.versions import check_version, take_over

@@ -5,8 +5,6 @@ policy takes part only if it has `reinvocationPolicy: IfNeeded`, and the object 
 Source: apiserver pkg/admission/reinvocation.go, plugin/{webhook,policy}/mutating/reinvocationcontext.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 Source: pkg/kubeapiserver/options/plugins.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

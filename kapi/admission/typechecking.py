@@ -3,8 +3,6 @@
 Source: apiserver pkg/admission/plugin/policy/validating/typechecking.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from itertools import islice, product
 

@@ -4,8 +4,6 @@ What admission gets is in the version that the client wrote in, or, of a built-i
 Source: apiserver pkg/admission/plugin/webhook/generic/{webhook,conversion}.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kapi.admission.chain import Attributes

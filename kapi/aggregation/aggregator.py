@@ -3,8 +3,6 @@
 Source: kube-aggregator pkg/apiserver/{apiserver,handler_proxy,handler_apis}.go.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ The result goes into this server's own discovery, where one wrong type would bre
 raises ValueError for one. Source: kube-aggregator pkg/apiserver/handler_discovery.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Annotated
 

@@ -4,8 +4,6 @@ Whatever a policy says, requests that carry a Secret or a token are kept at Meta
 buffered by the kernel only. Source: apiserver pkg/audit/policy, audit.k8s.io/v1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import pairwise

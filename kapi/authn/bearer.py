@@ -3,8 +3,6 @@
 Source: apiserver pkg/authentication/{request/bearertoken,request/websocket,token/union,token/cache}.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The authenticators of one server, in order, as its settings configure them."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any, NoReturn
 

@@ -1,7 +1,5 @@
 """The fields of an `AuthenticationConfiguration`. Source: apiserver pkg/apis/apiserver/v1/types.go."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated
 

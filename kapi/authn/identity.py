@@ -1,7 +1,5 @@
 """What all authenticators of tokens share: their interface, their result and their error."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple, Protocol
 

@@ -1,12 +1,10 @@
 """A signed JSON Web Token in compact form, as service accounts and identity providers have it. Source: RFC 7515."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 import jwt
 import orjson
@@ -17,7 +15,6 @@ from kapi.config import OIDC_ALGORITHMS
 from kcore import gostruct
 from kcore.meta.objects import Obj
 
-T = TypeVar('T')
 _BASE64URL = re.compile(r'[A-Za-z0-9_-]*')
 
 
@@ -74,7 +71,7 @@ def from_base64url(text: str) -> bytes:
     return base64.urlsafe_b64decode(text + '==')
 
 
-def read_claim(kind: type[T], value: Any, what: str, *, any_case: bool = False) -> T:
+def read_claim[T](kind: type[T], value: Any, what: str, *, any_case: bool = False) -> T:
     """A claim, or all claims, as a value of this type. Raises BadToken, whose text begins with `what`."""
     try:
         return gostruct.read(kind, value, any_case=any_case)

@@ -4,8 +4,6 @@ A key's id is the hash of its public half, so that every API server names the sa
 finds it in the published set. Source: pkg/serviceaccount/{jwt,openidmetadata}.go.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

@@ -3,8 +3,6 @@
 Source: client-go tools/clientcmd/api/v1/types.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Annotated, Any
 

@@ -3,8 +3,6 @@
 Source, also of the texts: apiserver plugin/pkg/authenticator/token/oidc/oidc.go.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 from functools import cached_property

@@ -3,8 +3,6 @@
 Source: apiserver plugin/pkg/authenticator/token/oidc/oidc.go, pkg/kubeapiserver/options/authentication.go.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterable, Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ The discovery document is fetched once. The keys are fetched again when none fit
 still be cached. Source: github.com/coreos/go-oidc, which upstream uses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

@@ -3,8 +3,6 @@
 Each service has one connection pool, and every call has a deadline. Source: apiserver pkg/util/webhook.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import ssl

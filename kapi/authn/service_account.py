@@ -4,8 +4,6 @@ The objects are read from the watch cache, so a check costs no store access; an 
 looked for once more after the cache has caught up. Source, also of the texts: pkg/serviceaccount/{claims,legacy}.go.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 from collections.abc import Awaitable, Callable, Sequence

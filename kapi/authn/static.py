@@ -4,8 +4,6 @@ Comparison takes the same time wherever two tokens differ. Source: plugin/pkg/au
 bootstrap}.
 """
 
-from __future__ import annotations
-
 import base64
 import codecs
 import hashlib

@@ -5,8 +5,6 @@ for this audience. Whether the account and the bound object still exist is asked
 Source, also of the texts: pkg/serviceaccount/{jwt,claims,legacy}.go.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field

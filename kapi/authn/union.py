@@ -4,8 +4,6 @@ The first valid credentials win. A request that has only invalid ones gets 401, 
 Source: pkg/kubeapiserver/authenticator/config.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """The identity of the user who sent a request."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 Source, also of the texts: apiserver pkg/apis/apiserver/validation/validation.go, pkg/authentication/cel/compile.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 from urllib.parse import urlsplit

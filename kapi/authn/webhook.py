@@ -1,7 +1,5 @@
 """A token webhook: another service says whose token it is. Source: apiserver plugin/pkg/authenticator/token/webhook."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass, field

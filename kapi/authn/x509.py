@@ -5,8 +5,6 @@ A connection outlives its certificates and their CA, so the expiries are compare
 Source: apiserver pkg/authentication/request/{x509,headerrequest}.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -176,7 +174,7 @@ def _authorities_of(link: x509.Certificate, bundle: bytes) -> list[x509.Certific
 def _has_signed(ca: x509.Certificate, link: x509.Certificate) -> bool:
     try:
         link.verify_directly_issued_by(ca)
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm:
         return False
     return True
 

@@ -3,8 +3,6 @@
 Source: pkg/kubeapiserver/authorizer/reload.go.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import NoReturn
 

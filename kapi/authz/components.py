@@ -4,8 +4,6 @@ Node agents have an authorizer of their own, `node.py`. Source of the
 lists: upstream's bootstrap policy (plugin/pkg/auth/authorizer/rbac/bootstrappolicy), cut to what ours need.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Source: apiserver pkg/authorization/cel.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kapi.authz.union import join_errors

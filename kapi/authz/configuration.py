@@ -3,8 +3,6 @@
 Source: apiserver pkg/apis/apiserver/validation, and pkg/kubeapiserver/authorizer/config.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The authorizers that do not look at what is asked. Source: apiserver pkg/authorization/authorizerfactory."""
 
-from __future__ import annotations
-
 from kapi.authn.user import MASTERS_GROUP, User
 from kapi.authz.rules import ALL_PERMISSIONS, RuleList
 from kapi.authz.union import ALLOW, NO_OPINION, AccessRequest, Decision

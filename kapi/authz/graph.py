@@ -5,8 +5,6 @@ The references are indexed as the watch cache changes, so a decision is a look-u
 Source: plugin/pkg/auth/authorizer/node/graph.go.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator
 

@@ -8,8 +8,6 @@ The verb `impersonate` allows any request as that user. A constrained mode needs
 - `associated-node` covers only the node of the pod whose token makes the request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ Some resources have a function here, which often asks `graph.py`. For the others
 grant a node more. Source: plugin/pkg/auth/authorizer/node/node_authorizer.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from functools import cached_property
 from itertools import product

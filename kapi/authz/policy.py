@@ -11,8 +11,6 @@ An entry or a rule may have `if: GATE` or `unless: GATE`, and a word in a rule's
 `unless GATE`. Source: plugin/pkg/auth/authorizer/rbac/bootstrappolicy.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import cache

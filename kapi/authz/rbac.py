@@ -5,8 +5,6 @@ its first use. An aggregated ClusterRole is the union of the roles that its sele
 never behind. Source: pkg/registry/rbac/validation/rule.go, plugin/pkg/auth/authorizer/rbac/rbac.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from itertools import islice
@@ -87,7 +85,7 @@ class Rbac:
         self._cache = cache
         self._sources = tuple(cache.resource(prefix) for prefix in _ALL)
         appliers = (self._role_changed, self._role_changed, self._binding_changed, self._binding_changed)
-        self._followers = tuple(map(ChangeFollower, self._sources, appliers))
+        self._followers = tuple(map(ChangeFollower, self._sources, appliers, strict=False))
         self._seen = -1
         """The sum of the sources' counters of changes when the index was last complete."""
         self._grants: dict[tuple[str, str], dict[str, Grant]] = {}

@@ -4,8 +4,6 @@ An object with the annotation `autoupdate: "false"` is left alone, and so is the
 Source: component-helpers/auth/rbac/reconciliation.
 """
 
-from __future__ import annotations
-
 from kapi.addons import REPLACES_ANNOTATION
 from kapi.authz.policy import AUTOUPDATE
 from kapi.authz.rules import rule_of, uncovered_rules

@@ -1,7 +1,5 @@
 """The rules of roles: which requests one matches, and whether some rules cover others. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache

@@ -4,8 +4,6 @@ A selector only narrows a request. So a part that cannot be understood is left o
 Source: apiserver plugin/pkg/authorizer/webhook, resourceAttributesFrom.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kcore.meta.selectors import SelectorError, parse_field_selector, parse_label_selector

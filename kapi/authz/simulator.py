@@ -1,7 +1,5 @@
 """Lets the node simulator get the ConfigMaps and Secrets that pods on simulated nodes name, as a kubelet may."""
 
-from __future__ import annotations
-
 from kapi.authz.graph import SIMULATOR_READS, NodeGraph
 from kapi.authz.union import ALLOW, NO_OPINION, AccessRequest, Decision
 from kapi.storage.cache import Cache

@@ -3,8 +3,6 @@
 If none has an opinion, the request is forbidden. Upstream's counterpart is apiserver pkg/authorization/union.
 """
 
-from __future__ import annotations
-
 import html
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: apiserver plugin/pkg/authorizer/webhook.
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 from typing import Any

@@ -4,8 +4,6 @@ The servers share nothing but the store, and a component's watches and answers c
 one version of an ordinary Lease. Only its changes are read, never its stored state, and it expires soon.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Forwards each catch-up question ("have you applied this revision?") to the components that watch this server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cached_property

@@ -3,8 +3,6 @@
 A component finishes its writes before it answers. So if no object has changed by the last answer, no work is left.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Source: apiserver pkg/admission/plugin/cel/{compile,composition}.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kcore.cel.library.authorizer import Authorizer, ResourceCheck

@@ -5,8 +5,6 @@ computed list has the size of `self`, and the content of an optional has no limi
 Source: cel-go checker/cost.go, ext/lists.go, apiserver pkg/cel/library/cost.go.
 """
 
-from __future__ import annotations
-
 import math
 from collections import ChainMap
 from collections.abc import Callable, Iterable, Sequence

@@ -3,8 +3,6 @@
 Limits that are not declared follow from the largest request. Source: apiserver pkg/cel/common/schemas.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

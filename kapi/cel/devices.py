@@ -1,7 +1,5 @@
 """Whether a device selector is accepted. Source: dynamic-resource-allocation/cel/compile.go."""
 
-from __future__ import annotations
-
 from typing import Literal, NamedTuple
 
 from kapi.cel.cost import estimate

@@ -3,8 +3,6 @@
 Source: apiserver pkg/cel/common/{schemas,values}.go.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Callable, Mapping
@@ -70,7 +68,7 @@ def _formatted(name: str, text: str, gates: Gates) -> Any:
     """
     try:
         return (_LENIENT_FORMATS if gates.has_lenient_cel else _FORMATS)[name](text)
-    except (EvalError, ValueError):
+    except EvalError, ValueError:
         return text if gates.has_lenient_cel else _UNPARSED[name]
 
 

@@ -3,8 +3,6 @@
 Source: apiextensions-apiserver pkg/apihelpers/helpers.go, pkg/controller/apiapproval.
 """
 
-from __future__ import annotations
-
 import re
 
 from kcore.meta.objects import Obj, annotations_of, spec_of

@@ -4,8 +4,6 @@ As upstream, defaults are checked only in a structural schema, and rules are com
 Source: apiextensions-apiserver pkg/apis/apiextensions/validation/validation.go, pkg/apiserver/schema/defaulting.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator
 from dataclasses import dataclass, replace
 from typing import Any

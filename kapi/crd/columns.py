@@ -3,8 +3,6 @@
 Source: apiextensions-apiserver pkg/registry/customresource/tableconvertor/tableconvertor.go.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any
 

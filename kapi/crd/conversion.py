@@ -7,8 +7,6 @@ cache. A read that upstream serves from etcd calls the webhook again, because it
 Source: apiextensions-apiserver pkg/apiserver/conversion/{converter,webhook_converter}.go.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Protocol

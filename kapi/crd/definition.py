@@ -1,7 +1,5 @@
 """From a CustomResourceDefinition to the `Kind`s it declares, one per version."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Source: apiextensions-apiserver pkg/apiserver/schema/objectmeta/validation.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any

@@ -3,8 +3,6 @@
 Source: apiextensions-apiserver pkg/apis/apiextensions/validation, pkg/apiserver/schema/cel/compilation.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass
 

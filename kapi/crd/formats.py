@@ -3,8 +3,6 @@
 Source: apiextensions-apiserver pkg/apiserver/validation/formats.go, pkg/registry/customresourcedefinition/strategy.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kapi.schemas.structural import LIST_TYPE, SchemaProps, child_schemas

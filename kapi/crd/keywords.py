@@ -3,8 +3,6 @@
 Source: apiextensions-apiserver pkg/apis/apiextensions/validation/validation.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kapi.crd.expressions import check_rule_fields

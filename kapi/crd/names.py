@@ -3,8 +3,6 @@
 Source: apiextensions-apiserver pkg/controller/status/naming_controller.go, establish/establishing_controller.go.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable
 from datetime import datetime

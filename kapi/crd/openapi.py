@@ -3,8 +3,6 @@
 Source: apiextensions-apiserver pkg/controller/openapi/builder/builder.go.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from kapi.registry.kind import Kind

@@ -1,7 +1,5 @@
 """Integers whose `maximum` overflows in upstream on x86-64, so that it refuses each of their values."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kapi.crd.values import paired

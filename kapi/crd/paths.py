@@ -3,8 +3,6 @@
 Source: apiextensions-apiserver pkg/apiserver/schema/cel/validation.go.
 """
 
-from __future__ import annotations
-
 import re
 
 from kapi.schemas.structural import SchemaProps

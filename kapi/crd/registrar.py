@@ -5,8 +5,6 @@ between. A request for a kind that is not known first makes the cache fresh: a c
 one server finds the kind at every other.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: apiextensions-apiserver pkg/apiserver/conversion/webhook_converter.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

@@ -3,8 +3,6 @@
 Source: apiextensions-apiserver pkg/apiserver/schema/cel/{compilation,validation}.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from functools import partial
@@ -241,7 +239,7 @@ class Evaluation:
         """
         try:
             found = self.budget.evaluate(rule.message_expression or 'null', names)
-        except (EvalError, CompileError):
+        except EvalError, CompileError:
             return rule.text
         text = found.strip() if isinstance(found, str) else ''
         return text if 0 < len(text) <= MESSAGE_CHARS_MAX and '\n' not in text else rule.text

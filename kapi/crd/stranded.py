@@ -4,8 +4,6 @@ Kubernetes cannot decode them, so their GET and all lists of their kind fail. He
 migrates them. Until then each request for the kind gets a warning, and a strict run fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kapi.storage.resource import ResourceCache

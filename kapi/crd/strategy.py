@@ -3,8 +3,6 @@
 Source: apiextensions-apiserver pkg/registry/customresource/{strategy,status_strategy,validator}.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 

@@ -3,8 +3,6 @@
 Source: apiextensions-apiserver pkg/apiserver/schema/{validation,complete}.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kapi.crd.rules import RULES_WORD

@@ -7,8 +7,6 @@ stricter. Sources: kube-openapi pkg/validation/{validate,errors} for the texts, 
 pkg/apiserver/validation/{validation,ratcheting}.go, pkg/apiserver/schema/listtype.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Callable, Iterator

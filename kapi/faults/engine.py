@@ -1,7 +1,5 @@
 """Applies fault rules to requests and watch events. Rules act in the order in which they were added."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Awaitable, Callable, Iterator

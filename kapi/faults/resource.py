@@ -1,7 +1,5 @@
 """The FaultRule resource. Its schema is in kapi/addons/faults.yaml."""
 
-from __future__ import annotations
-
 from kapi.faults.rule import FaultRule, MatchedRequest, RequestMatch
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, spec_of

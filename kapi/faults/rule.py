@@ -1,7 +1,5 @@
 """One fault rule: which requests it matches, and what happens to them."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Iterable

@@ -3,8 +3,6 @@
 Agents, leases and controllers have levels of their own, so that no flood of ordinary requests starves them.
 """
 
-from __future__ import annotations
-
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj

@@ -5,8 +5,6 @@ proportion to what they ask for and within their own bounds, reckoned anew every
 Source: apiserver pkg/util/flowcontrol, KEP-1040 ("Dispatching with borrowing").
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: apiserver pkg/util/flowcontrol/apf_controller_debug.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from kapi.flow.levels import Level

@@ -5,8 +5,6 @@ user or namespace). `levels.py` queues requests within a level, and `turns.py` s
 Source: apiserver pkg/util/flowcontrol, KEP-1040.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ stays alive (leases, node status, health), so that a flood of ordinary requests 
 leaders.
 """
 
-from __future__ import annotations
-
 from kapi.authn.user import MASTERS_GROUP, User
 from kapi.flow.levels import FlowControlRefusal
 from kapi.requestinfo import RequestInfo

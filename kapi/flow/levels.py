@@ -7,8 +7,6 @@ goes first. A request of width n takes n seats, and its flow is skipped n - 1 ti
 its futures. Source: apiserver pkg/util/flowcontrol, KEP-1040.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections import defaultdict, deque

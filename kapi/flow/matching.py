@@ -1,7 +1,5 @@
 """Which FlowSchema a request matches, and which flow it belongs to. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kapi.authn.user import User

@@ -5,8 +5,6 @@ Mandatory objects always get this release's spec. For suggested ones the annotat
 never changed. Source: apiserver pkg/registry (flowcontrol/ensurer), pkg/util/flowcontrol/apf_controller.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from datetime import datetime
 

@@ -3,8 +3,6 @@
 Source: apiserver pkg/util/flowcontrol/metrics.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field

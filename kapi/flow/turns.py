@@ -15,12 +15,10 @@ Parsing a request to find its flow costs a third of serving it. So a connection 
 only a few requests of each flow are parsed in a turn. The bytes of the others wait, and flows take turns.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from kcore.network.deadlines import Deadlines
 
@@ -51,10 +49,8 @@ It replaces both other limits on reads, and is less than PLACES_ALONE, so that n
 NEWCOMERS = 1
 """How many extra requests may start in a turn for flows that had nothing queued."""
 
-T = TypeVar('T')
 
-
-class Round(Generic[T]):
+class Round[T]:
     """A round-robin order in which newcomers go first.
 
     An item that was served stays in the order until its next turn finds it idle, so returning again and again does not

@@ -4,8 +4,6 @@ Source: apiserver pkg/util/flowcontrol/request (list_work_estimator). Writes are
 watchers; upstream holds further seats for the time that events take, which here is spent in the turn of the loop.
 """
 
-from __future__ import annotations
-
 import math
 
 from kapi.registry.options import query_flag, text

@@ -5,8 +5,6 @@ that of their numbers: where the clock was set back, a later segment has earlier
 writes, and any number of threads may read meanwhile.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import sqlite3
@@ -15,7 +13,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import pairwise
 from operator import itemgetter
 from pathlib import Path
-from typing import TypeVar
 
 import structlog
 
@@ -25,7 +22,6 @@ from kapi.history.segment import Damaged, Segment, Span, cached_block
 from kcore.ages import RunningTime
 from kcore.env import Env
 
-T = TypeVar('T')
 log = structlog.get_logger('kapi.history')
 
 PARTS = 8
@@ -86,7 +82,7 @@ class Archive:
         with self._swap:
             return _LOST if self._active is not None and not self._active.usable else ''
 
-    async def run(self, call: Callable[[], T]) -> T:
+    async def run[T](self, call: Callable[[], T]) -> T:
         """Run a blocking call: on a thread if there are files, else at once."""
         return call() if self._directory is None else await self._disk.offload(call)
 
@@ -218,7 +214,7 @@ class Archive:
 
     # — reading —
 
-    def read(self, query: Callable[[], T]) -> T:
+    def read[T](self, query: Callable[[], T]) -> T:
         """Run a query. A segment that expires meanwhile, or turns out damaged, is left out. Raises FAILURES."""
         while True:
             try:

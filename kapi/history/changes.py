@@ -1,7 +1,5 @@
 """One change of one object: the versions before and after, its author, and its JSON form."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cached_property
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The differences between two versions of an object, field by field. Pure, and linear in their size."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The changes that belong on a timeline: rollouts, restarts, evictions, leader changes and node failures. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Every server sees every change in its watch, but only one server saw the request
 batches to a key of its own, which the same watch delivers to all others. It also finds them there after a crash.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import zlib

@@ -1,7 +1,5 @@
 """The answers of the routes `history`, `diff` and `timeline`. docs/run/why.md describes their JSON."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import islice

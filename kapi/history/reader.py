@@ -1,7 +1,5 @@
 """Reads present and past objects for one request, with the rights of its user. All queries go through here."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from itertools import chain, islice, pairwise
 

@@ -4,8 +4,6 @@ A write only appends to a queue. What the queue held at a crash is read from the
 changes are lost for good, a new segment starts with a snapshot and names the reason for the gap.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, Callable, Iterable, Sequence
 from contextlib import aclosing, suppress
@@ -280,7 +278,7 @@ class Recorder(CacheObserver):
             return items
         at = saved.end
         size = 0
-        watch = cast('AsyncGenerator[Batch, None]', self._cache.storage.watch(REGISTRY, from_rv=saved.rv))
+        watch = cast('AsyncGenerator[Batch]', self._cache.storage.watch(REGISTRY, from_rv=saved.rv))
         try:
             async with asyncio.timeout(REPLAY_S), aclosing(watch):
                 async for batch in watch:

@@ -1,7 +1,5 @@
 """What the history stores. Times are microseconds since the epoch."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Literal, NamedTuple

@@ -5,8 +5,6 @@ Each block has a checksum, which is verified at each read. The rest of the file 
 the first query. All methods block, and may be called from several threads.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import threading
 from collections import Counter

@@ -1,12 +1,9 @@
 """Assembles the parts of one API server's history of objects."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 from kapi.config import ApiConfig
 from kapi.errors import Unavailable
@@ -19,8 +16,6 @@ from kapi.storage.cache import Cache
 from kapi.storage.encryption import ENCRYPTED_PREFIXES, EncryptedStorage, UndecryptableValue, temporary_sealer
 from kcore import tasks
 from kcore.env import Env
-
-T = TypeVar('T')
 
 MEMORY_MIB_MAX = 32
 """The size limit of a history that has no directory and lives in memory."""
@@ -74,7 +69,7 @@ class History:
         if not self.archive.segments:
             raise Unavailable(f'the history is empty: {self.recorder.failure or "its files are damaged"}')
 
-    async def read(self, query: Callable[[], T]) -> T:
+    async def read[T](self, query: Callable[[], T]) -> T:
         """Run a blocking query of the archive. Raises Unavailable."""
         await self._queries.acquire()
         # A thread outlives a cancelled request. It keeps its slot, so that the writer always finds a free thread.

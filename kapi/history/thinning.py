@@ -4,8 +4,6 @@ A thinned object keeps its first and its newest versions. One version without co
 query for that time learns that the content is unknown, and never gets a wrong one.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 

@@ -4,8 +4,6 @@ Each segment repeats all objects. So if they are large together, the largest are
 history then knows when and by whom they were changed, but not how.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Mapping, Sequence
 from itertools import accumulate

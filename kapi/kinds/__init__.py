@@ -1,7 +1,5 @@
 """The list of every built-in kind. Each kind is declared in a file of its own."""
 
-from __future__ import annotations
-
 from kapi.kinds.admissionregistration import (
     mutatingadmissionpolicy,
     mutatingadmissionpolicybinding,

@@ -3,8 +3,6 @@
 It runs their checks, and tolerates errors that the stored object already has.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 

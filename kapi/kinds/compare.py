@@ -1,7 +1,5 @@
 """Compare two versions of a value in the normal form, as upstream does: amounts by size, an empty list as null."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -3,8 +3,6 @@
 The normal form drops such a value, so it is noted before. Protobuf cannot express it.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from kapi.kinds.gates import POD_SPECS, Tree, steps_of, tree_of

@@ -3,8 +3,6 @@
 Reading never fails: an absent field has the value None, and so have its children. Paths are built only for errors.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from decimal import Decimal
 from typing import Any

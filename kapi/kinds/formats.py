@@ -3,8 +3,6 @@
 Source: apimachinery pkg/util/validation/{validation,ip}.go; pkg/apis/core/validation/validation.go.
 """
 
-from __future__ import annotations
-
 import re
 
 from kcore.ip import ip_range, is_mapped, parse_cidr, parse_ip, unmapped

@@ -4,8 +4,6 @@ A write loses the fields of a closed gate, unless the stored object uses the gat
 Source: pkg/features/kube_features.go, pkg/api/pod/util.go, and the strategies of the kinds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache

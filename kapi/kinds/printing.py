@@ -1,7 +1,5 @@
 """Cells that several kinds print alike. Source of texts: pkg/printers/internalversion/printers.go."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from datetime import datetime

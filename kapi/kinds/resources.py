@@ -1,7 +1,5 @@
 """Names and amounts of resources. Source: pkg/apis/core/validation/validation.go, pkg/apis/core/helper/helpers.go."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import lru_cache
 

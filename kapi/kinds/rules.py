@@ -3,8 +3,6 @@
 Source: apimachinery pkg/apis/meta/v1/validation/validation.go, pkg/util/validation/ip.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """Rules shared by the kinds that keep pods of one template running. Source: pkg/apis/apps/validation/validation.go."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kapi.kinds.base import BuiltinStrategy

@@ -6,8 +6,6 @@ unchanged manifests parses nothing, and an object that the user deleted stays de
 Irreversible: the upgrade of an add-on, like that of a default role, is decided inside the conditional update.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 Every API server runs this and writes the same. Source: kube-aggregator pkg/controllers/{autoregister,status/remote}.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass, replace
 from functools import partial

@@ -7,8 +7,6 @@ in pkg/registry/{rbac,scheduling,flowcontrol}/rest.
 Irreversible: the default ServiceCIDR and its finalizer are deleted by the server's flag, conditional on the uid.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import asynccontextmanager

@@ -7,8 +7,6 @@ Irreversible: a definition's objects are deleted, and its finalizer removed, onc
 definition. Each write names a uid.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

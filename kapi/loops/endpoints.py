@@ -6,8 +6,6 @@ Source: pkg/controlplane/reconcilers/lease.go.
 Irreversible: a server deletes only its own key, when it stops.
 """
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 import orjson

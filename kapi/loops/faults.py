@@ -4,8 +4,6 @@ Each API server adds its new counts to the status and reads the totals back. So 
 and restarts, apart from the requests between two reports.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from typing import NoReturn

@@ -1,7 +1,5 @@
 """Control loops of priority and fairness: lend seats between levels, and mark flow schemas whose level is missing."""
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 import structlog

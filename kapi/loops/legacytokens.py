@@ -3,8 +3,6 @@
 Source: pkg/serviceaccount/legacy.go (patchSecretWithLastUsedDate).
 """
 
-from __future__ import annotations
-
 import structlog
 
 from kapi.errors import ApiError

@@ -1,7 +1,5 @@
 """Gives the loader of admission manifests the schemas, defaults and validation of the API."""
 
-from __future__ import annotations
-
 from kapi.admission.configuration import AdmissionSettings
 from kapi.admission.manifests import AdmissionManifests
 from kapi.admission.matching import CONFIGURATION_GROUP

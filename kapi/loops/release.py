@@ -1,7 +1,5 @@
 """Notices when the cluster's record of its release changes, whichever API server has written it."""
 
-from __future__ import annotations
-
 from kapi.loops.triggers import Changes
 from kapi.release import record
 from kapi.storage.cache import RELEASE_PREFIX, Cache

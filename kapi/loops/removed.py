@@ -3,8 +3,6 @@
 This is a periodic pass, and no step of the deletion, because requests and watches of a kind can end after it is gone.
 """
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 from kapi import kinds

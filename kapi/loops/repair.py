@@ -9,8 +9,6 @@ Irreversible: a claim is released once it has been unused for 120 s, after a lin
 version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NoReturn
 

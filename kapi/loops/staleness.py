@@ -4,8 +4,6 @@ A watch of the store is silent both when nothing changes and when its member is 
 store's revision when the cache has stood still. Leaders renew their Leases more often, so a healthy cluster never asks.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import NoReturn
 

@@ -1,7 +1,5 @@
 """What starts the next pass of a control loop: a change in the watch cache, or an interval."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import NoReturn, Self

@@ -4,8 +4,6 @@ The ConfigMap holds the CA of client certificates, the CA of this server's proxy
 the user. Source: pkg/controlplane/controller/clusterauthenticationtrust.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import NoReturn
 

@@ -4,8 +4,6 @@ Up to 0.2.0, a built-in object was stored as the client's JSON. Such a value beg
 `kapi.storage.codec` writes `kind` first.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any

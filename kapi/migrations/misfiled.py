@@ -4,8 +4,6 @@ Up to 0.5.0, Kubeling stored whatever a mutating webhook had put there. Such an 
 could not be deleted by the name that a list showed. The key decides.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import orjson
@@ -48,7 +46,7 @@ class KeyMismatchRepair:
                 return value
             # `kapi.migrations.forms` knows a value of 0.2.0 by its order, which `encode` would change.
             return encode(right) if value.startswith(b'{"kind"') else orjson.dumps(right)
-        except (ValueError, LookupError, TypeError):
+        except ValueError, LookupError, TypeError:
             return value  # it is no object, which its reader reports
 
 

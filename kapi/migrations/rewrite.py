@@ -10,8 +10,6 @@ once, and one that was cut starts over. Its last write notes the result in the r
 Irreversible: a value is replaced by its conversion, conditional on the revision that was converted.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress

@@ -7,8 +7,6 @@ revision, by separate watches. Whichever were rewritten first, it would see two 
 knows when the last such cache is gone, so a template keeps its stored bytes until a write really changes it.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import orjson

@@ -9,8 +9,6 @@ Irreversible: an address is given out of ranges from a linearizable read. A clai
 update has succeeded, conditional on the claim's owner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any

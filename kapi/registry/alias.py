@@ -4,8 +4,6 @@ Everything below the handlers (strategy, admission, storage, cache) knows only t
 on its way in and out. The converted bytes of an entry are made once and shared by its readers.
 """
 
-from __future__ import annotations
-
 from kapi.registry.encoding import dry_run_value
 from kapi.registry.kind import Kind
 from kapi.storage.entries import CacheEntry

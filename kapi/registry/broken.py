@@ -3,8 +3,6 @@
 Source of texts: apimachinery/pkg/util/validation/field/errors.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -7,8 +7,6 @@ see both exchanges as MODIFIED. `kapi.server.handlers.builtins` makes them, and 
 Helm.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Which kinds are served now: the built-in ones, and those that definitions add and take away at run time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from kapi.registry.kind import Kind

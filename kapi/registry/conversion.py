@@ -1,7 +1,5 @@
 """The interfaces through which the registry converts between the versions of a custom kind."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol

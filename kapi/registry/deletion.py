@@ -4,8 +4,6 @@ Source: apiserver pkg/registry/rest/delete.go (BeforeDelete), registry/generic/r
 (deletionFinalizersForGarbageCollection, markAsDeleting).
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime, timedelta
 

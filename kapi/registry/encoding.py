@@ -1,7 +1,5 @@
 """Encodes an admitted object as the value that is written to the store."""
 
-from __future__ import annotations
-
 import orjson
 
 from kapi.errors import TooLarge

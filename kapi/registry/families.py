@@ -3,8 +3,6 @@
 Source: pkg/registry/core/service/storage/alloc.go, initIPFamilyFields.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from kapi.registry.broken import invalid

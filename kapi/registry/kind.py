@@ -4,8 +4,6 @@ Built-in kinds are declared in `kapi/kinds/<group>/<kind>.py`; a CustomResourceD
 at run time, so that everything below the declaration is shared.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime

@@ -4,8 +4,6 @@ A continue token names the version and the last key of the page before. Source o
 pkg/storage/continue.go, storage/etcd3/errors.go.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -226,7 +224,7 @@ def _read_token(token: str, scope: str) -> tuple[int, str]:
         after = found['start']
         if not isinstance(rv, int) or rv < 0 or not isinstance(after, str) or found['scope'] != scope:
             raise ValueError
-    except (ValueError, KeyError, TypeError, binascii.Error):
+    except ValueError, KeyError, TypeError, binascii.Error:
         raise BadRequest('invalid continue token: it belongs to another request or is damaged') from None
     if not after.startswith(scope):
         raise BadRequest('invalid continue token: it lies outside of the list')

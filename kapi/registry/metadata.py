@@ -3,8 +3,6 @@
 Source: apiserver pkg/registry/rest/{meta,create,update}.go; apimachinery pkg/api/validation/objectmeta.go.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator, Sequence
 from datetime import datetime

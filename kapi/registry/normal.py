@@ -1,7 +1,5 @@
 """Normalises (see `kapi.schemas.normal`) the fields that the server itself adds to an object."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import reduce
 from typing import Any

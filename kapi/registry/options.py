@@ -3,8 +3,6 @@
 Source: apimachinery/pkg/apis/meta/v1/validation, pkg/apis/meta/internalversion/validation.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

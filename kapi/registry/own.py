@@ -7,8 +7,6 @@ Irreversible: a retired FlowSchema, a local APIService or a slice of the API is 
 two are derived, and would be written again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

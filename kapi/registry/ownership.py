@@ -1,7 +1,5 @@
 """Who set which field: `metadata.managedFields` kept up on every write, and server-side apply on the stored object."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

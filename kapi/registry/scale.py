@@ -1,7 +1,5 @@
 """`/scale`: an autoscaling/v1 Scale read from, and written into, the paths that a kind declares."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

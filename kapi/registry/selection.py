@@ -1,7 +1,5 @@
 """Which objects a list or watch is about: label and field selectors compiled into one test on a cache entry."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -14,8 +14,6 @@ cost nothing.
 Source: apiserver pkg/registry/generic/registry/store.go, pkg/registry/rest/{create,update,delete}.go.
 """
 
-from __future__ import annotations
-
 from kapi.errors import NotFound
 from kapi.registry.kind import Kind
 from kapi.registry.options import DeleteOptions

@@ -4,8 +4,6 @@ All of it runs inside the registry's optimistic retry, so every method must be r
 what needs the store (address allocation, quota) is admission's or the registry's business.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: apiserver pkg/registry/rest/table.go, endpoints/handlers/response.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from typing import Any

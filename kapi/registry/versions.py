@@ -5,8 +5,6 @@ sees the same objects, although not as often.
 Source: sigs.k8s.io/structured-merge-diff merge/update.go, apimachinery managedfields/internal/versionconverter.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass
 

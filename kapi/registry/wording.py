@@ -3,8 +3,6 @@
 Source: the differences between releases in pkg/apis/*/validation and in apimachinery.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -3,8 +3,6 @@
 Source: apiserver pkg/registry/rest/update.go, where a resource has one update strategy per subresource.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import chain

@@ -3,8 +3,6 @@
 Source of the flag's syntax and precedence: apiserver pkg/server/resourceconfig/helpers.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kapi import kinds

@@ -1,7 +1,5 @@
 """Finds the stored objects that another Kubernetes release would refuse or deprecate, by that release's validation."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterable, Iterator
 from itertools import chain
 from typing import Literal, NamedTuple

@@ -1,7 +1,5 @@
 """The clients that have requested a deprecated kind from this API server since its start."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ without, or else its next write would seem to change the spec. The same holds fo
 whose default is newer than the object.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@ The record is the first thing that a new cluster writes. So a store with objects
 record. It also notes which objects `kapi.migrations` has yet to convert.
 """
 
-from __future__ import annotations
-
 import contextlib
 from dataclasses import asdict
 

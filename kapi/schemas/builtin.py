@@ -10,8 +10,6 @@ Shapes: `v` integer, `b` bool, `s` string, `y` bytes, `d` float, `T` Time, `M` M
 `@struct`. Flags: `r` repeated, `m` map, `p` pointer, `o` omitempty, `z` omitzero.
 """
 
-from __future__ import annotations
-
 import gzip
 from collections.abc import Iterator
 from dataclasses import replace

@@ -4,8 +4,6 @@
 refused. Source: apimachinery/pkg/runtime/serializer/json, apiserver endpoints/handlers/create.go.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any, Literal
@@ -101,7 +99,7 @@ def _with_duplicates(body: bytes) -> Obj | None:
 
     try:
         obj: Obj = json.loads(body, object_pairs_hook=remember, parse_int=orjson.loads)  # a float beyond 64 bits
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return obj if repeated else None
 

@@ -3,8 +3,6 @@
 Source of texts: encoding/json `UnmarshalTypeError`, encoding/base64, package time, and apimachinery.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from typing import Any

@@ -3,8 +3,6 @@
 Source of texts: encoding/json `scanner.go`.
 """
 
-from __future__ import annotations
-
 import re
 
 EXPLAINED_BYTES_MAX = 64 * 1024

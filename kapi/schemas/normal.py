@@ -7,8 +7,6 @@ One pass checks and normalises, with a function for each node of the schema that
 an unknown field or a wrong type, without a reason: `Schema.inspect` words the error.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Callable

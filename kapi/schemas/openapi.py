@@ -5,8 +5,6 @@ shows of fields stands in `descriptions.json`: by the last part of a definition'
 definition itself, `*` any definition. The words are our own.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from functools import cache

@@ -7,8 +7,6 @@ The messages are those of `kapi.schemas.builtin`. Go writes every field that is 
 for "absent". A field that is not in the table is skipped.
 """
 
-from __future__ import annotations
-
 import base64
 import struct
 from datetime import UTC, datetime, timedelta

@@ -5,8 +5,6 @@ other fields, also when they are zero. An object has few of its message's fields
 of an empty object and visits only the fields that are there.
 """
 
-from __future__ import annotations
-
 import base64
 import struct
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Only what fails the pass is walked again, to say what a Go server would say and to drop what is unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from itertools import chain, repeat

@@ -7,8 +7,6 @@ descent finds it. `meta` is always the schema of ObjectMeta in the cluster's rel
 Source: apiextensions-apiserver pkg/apiserver/schema/{pruning,defaulting,objectmeta}.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import cached_property

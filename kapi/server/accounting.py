@@ -4,8 +4,6 @@ Only served resources become labels, so a client cannot create series at will.
 Source: apiserver pkg/endpoints/metrics/metrics.go, compared with the output of kube-apiserver 1.33.4.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import structlog

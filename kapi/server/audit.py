@@ -4,8 +4,6 @@ It also records bad credentials, refusals and clients that disconnect.
 Source: apiserver pkg/audit/request.go, pkg/endpoints/filters/{audit,authn_audit}.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from http import HTTPStatus
@@ -192,7 +190,7 @@ def _shown(ctx: Context, body: bytes, media: str) -> bytes:
         if ctx.audit.omit_managed_fields:
             _drop_managed_fields(value)
         return orjson.dumps(value, option=orjson.OPT_NON_STR_KEYS)
-    except (ApiError, ValueError, TypeError):  # also what is nested deeper than JSON is written
+    except ApiError, ValueError, TypeError:  # also what is nested deeper than JSON is written
         return b''
 
 

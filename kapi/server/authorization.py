@@ -1,7 +1,5 @@
 """The stages that decide whom a request acts as, and whether it is allowed. Source: apiserver pkg/endpoints/filters."""
 
-from __future__ import annotations
-
 import html
 from collections.abc import Awaitable
 

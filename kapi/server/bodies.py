@@ -1,7 +1,5 @@
 """Request bodies: read up to a limit, then JSON or YAML into a dict. Broken input is a 400 that says where."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

@@ -5,8 +5,6 @@ a body without a media type, or a WebSocket. Chromium sends `Origin` but no `Sec
 Source: the Fetch standard ("CORS-safelisted request-header", "Origin header"), W3C Fetch Metadata.
 """
 
-from __future__ import annotations
-
 from multidict import CIMultiDict
 
 from kapi.errors import Forbidden

@@ -1,7 +1,5 @@
 """The stage that attributes a write to its user and cause. It also records refused writes in the history."""
 
-from __future__ import annotations
-
 import orjson
 
 from kapi.audit.audit import may_hold_secrets

@@ -1,7 +1,5 @@
 """One HTTP/1.1 connection of the API server, on any release of aiohttp."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """From a request body to an object of the kind that the URL names, with the strictness that was asked for."""
 
-from __future__ import annotations
-
 from kapi.errors import BadRequest, UndecodableObject, UnsupportedMediaType
 from kapi.registry.kind import Kind
 from kapi.registry.normal import empty_value_paths

@@ -4,8 +4,6 @@ Both are made from the catalog, cached until it changes, and carry an ETag of th
 pkg/endpoints/discovery, pkg/endpoints/discovery/aggregated.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from collections.abc import Callable, Iterable, Sequence

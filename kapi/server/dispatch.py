@@ -1,7 +1,5 @@
 """Routes a parsed request to the handler of its verb or subresource. Unknown ones get 404 or 405."""
 
-from __future__ import annotations
-
 from kapi import addons
 from kapi.crd.strategy import CRD_TERMINATING_MESSAGE
 from kapi.errors import BadRequest, MethodNotAllowed, NotFound

@@ -1,7 +1,5 @@
 """The points in a request at which fault rules act."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Records the gaps of a node's permissions, and of the built-in features that requests use."""
 
-from __future__ import annotations
-
 from kapi import addons
 from kapi.admission.policies import CRD_PREFIX
 from kapi.authz.union import AccessRequest

@@ -4,8 +4,6 @@ Each write is compressed on its own, so an idle watch holds no compressor. The s
 some clients stop reading after the first.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """/healthz, /livez, /readyz: named checks, `ok` in plain text, every line with `?verbose`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kapi.errors import UnknownPath

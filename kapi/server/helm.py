@@ -6,8 +6,6 @@ differs only in that it asks for the discovery document of the object's version 
 Source: helm pkg/action/validate.go and pkg/engine/lookup_func.go, the same in Helm 3 and 4.
 """
 
-from __future__ import annotations
-
 from kapi.requestinfo import RequestInfo
 
 AGENT = 'Helm/'

@@ -3,8 +3,6 @@
 So a handler that aborts its transport resets one stream. Upgrades need HTTP/1.1, which clients choose for them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -85,7 +83,7 @@ class Http2Connection(ServerConnection):
         try:
             if not stream.is_closed:
                 await self._answer(request)
-        except (ConnectionError, TimeoutError):
+        except ConnectionError, TimeoutError:
             pass  # the client left, or does not read
         except Exception as e:
             log.error('a stream crashed', exc_info=e)

@@ -1,7 +1,5 @@
 """How the API server reaches node agents: HTTPS with its own client certificate, addresses from the Node object."""
 
-from __future__ import annotations
-
 import re
 import ssl
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Records the gap `api-requests` for a request that has succeeded only here; see `kapi.leniency`."""
 
-from __future__ import annotations
-
 from kapi.leniency import Leniency, LenientCase
 from kapi.server.context import Context
 from kcore.contracts.gaps import Gap

@@ -4,8 +4,6 @@ Only the URLs change; all other bytes of a page stay as they are, in any ASCII-c
 scripts and style sheets are not rewritten. Source: apimachinery pkg/util/proxy/transport.go.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from dataclasses import dataclass

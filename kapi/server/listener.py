@@ -5,8 +5,6 @@ keep-alive bounds idle time. Setting a connection up costs as much as several re
 serving it. So new connections, and the bytes of busy flows, wait for their turn (`kapi/flow/turns.py`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

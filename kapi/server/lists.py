@@ -1,12 +1,10 @@
 """The body of a list, in any form. A long one is rendered as the client reads it, so a response holds one chunk."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import zip_longest
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 
@@ -25,8 +23,6 @@ from kapi.storage.entries import CacheEntry
 from kapi.storage.scans import ENTRY_ROWS, cost_of, map_entries
 from kcore.meta.objects import Obj
 from kcore.pacing import Pacer
-
-T = TypeVar('T', bound=CacheEntry | Obj)
 
 SLICE_ROWS = 200
 """The cost of the rendering that one place in the event loop's budget allows, in the unit of `kcore.steps`."""
@@ -133,7 +129,7 @@ def _joined(head: bytes, items: list[bytes], comma: bytes, skip: int) -> bytes:
     return comma.join(pieces)
 
 
-async def _encoded(
+async def _encoded[T: CacheEntry | Obj](
     ctx: Context, items: Sequence[T], encode: Callable[[T], bytes], known: Sequence[bytes | None]
 ) -> list[bytes]:
     """Encode the items whose bytes are not `known`, letting other requests run in between."""
@@ -165,7 +161,9 @@ def _protobuf_reply(ctx: Context, kind: Kind, messages: Sequence[bytes], meta: O
     return Reply(Parts(len(head) + size + len(tail), _chunks(head, parts, b'', tail)), content_type=PROTOBUF)
 
 
-async def _reply(ctx: Context, kind: Kind, items: Sequence[T], obj_of: Callable[[T], Obj], meta: Obj) -> Reply:
+async def _reply[T: CacheEntry | Obj](
+    ctx: Context, kind: Kind, items: Sequence[T], obj_of: Callable[[T], Obj], meta: Obj
+) -> Reply:
     if ctx.form.transform == 'Table' and kind.list_columns is not None:
         kind = replace(kind, columns=kind.list_columns(kind, await _mapped(ctx, items, obj_of)))
     empty, show = _layout(ctx, kind, meta)
@@ -181,7 +179,7 @@ async def _reply(ctx: Context, kind: Kind, items: Sequence[T], obj_of: Callable[
     return Reply(body.take() if body.is_done else Parts(None, body.chunks()), content_type=ctx.form.content_type)
 
 
-async def _mapped(ctx: Context, items: Sequence[T], function: Callable[[T], Any]) -> list[Any]:
+async def _mapped[T: CacheEntry | Obj](ctx: Context, items: Sequence[T], function: Callable[[T], Any]) -> list[Any]:
     """Call a function on each item, letting other requests run in between, because it may decode an object."""
     results: list[Any] = []
     slices = Slices(ctx)
@@ -191,7 +189,7 @@ async def _mapped(ctx: Context, items: Sequence[T], function: Callable[[T], Any]
     return results
 
 
-async def _sorted(ctx: Context, items: Sequence[T], key: Callable[[T], Any]) -> list[T]:
+async def _sorted[T: CacheEntry | Obj](ctx: Context, items: Sequence[T], key: Callable[[T], Any]) -> list[T]:
     keys = await _mapped(ctx, items, key)
     return [items[i] for i in sorted(range(len(items)), key=keys.__getitem__)]
 

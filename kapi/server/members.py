@@ -3,8 +3,6 @@
 Each member is asked directly, so both work without a quorum. The connections last only as long as the request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from urllib.parse import urlsplit

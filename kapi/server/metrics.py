@@ -3,12 +3,10 @@
 Names, labels and buckets are those of kube-apiserver 1.33.4, which the dashboards and rules of kubernetes-mixin query.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from prometheus_client import Counter, Gauge, ProcessCollector
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
@@ -23,8 +21,6 @@ from kcore.buckets import Buckets
 from kcore.features.gates import Gates
 from kcore.meta.objects import condition_is, name_of
 from kcore.metrics import CollectorRegistry, describe_process
-
-K = TypeVar('K')
 
 SLI_BUCKETS_S = (0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2, 3, 4, 5, 6, 8, 10, 15, 20, 30, 45, 60)
 EXPIRY_BUCKETS_S = (
@@ -134,7 +130,7 @@ class Metrics(Collector):
         yield from _histogram('client_certificate_expiration', text, (), {(): self.certificate_expiry})
 
 
-def _drop(series: dict[K, Any], is_gone: Callable[[K], bool]) -> None:
+def _drop[K](series: dict[K, Any], is_gone: Callable[[K], bool]) -> None:
     for key in [*filter(is_gone, series)]:
         del series[key]
 

@@ -3,8 +3,6 @@
 Source: apiserver pkg/endpoints/handlers/negotiation; texts of 406 and 415 from negotiation/errors.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

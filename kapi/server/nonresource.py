@@ -1,7 +1,5 @@
 """Paths that name no resource: discovery, version, health, OpenAPI, metrics."""
 
-from __future__ import annotations
-
 import platform
 from datetime import timedelta
 

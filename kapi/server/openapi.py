@@ -1,7 +1,5 @@
 """The OpenAPI documents: one of v2, and for v3 an index and one per group-version. Each hash is of the content."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Callable, Iterable

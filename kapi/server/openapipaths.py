@@ -6,8 +6,6 @@ kinds, so the two differ in details.
 Source: apiserver pkg/endpoints/installer.go, apiextensions-apiserver pkg/controller/openapi/builder/builder.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 

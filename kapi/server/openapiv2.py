@@ -6,8 +6,6 @@ kind, media types and query parameters. Field numbers: google/gnostic openapiv2/
 a custom resource is left out as in apiextensions-apiserver pkg/controller/openapi/v2/conversion.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """How others verify our service account tokens: the OpenID discovery document and the key set. Public halves only."""
 
-from __future__ import annotations
-
 import orjson
 
 from kapi.authn.tokens import TokenIssuer

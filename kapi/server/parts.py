@@ -1,7 +1,5 @@
 """Rules of the subresources that write one part of a spec."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kapi.kinds.core import namespace

@@ -6,8 +6,6 @@ Admission is no stage: it runs in the handler that `dispatch` calls (see `kapi.r
 Upstream's counterpart is DefaultBuildHandlerChain in apiserver pkg/server/config.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable
@@ -230,7 +228,7 @@ async def serve(ctx: Context) -> WireResponse:
         terminated = isinstance(e, FlowControlRefusal | DeadlineExceeded)
         causes.record_refusal(ctx, e)
         reply = error_reply(e)
-    except (ConnectionResetError, asyncio.CancelledError):
+    except ConnectionResetError, asyncio.CancelledError:
         audit.client_disconnected(ctx)
         raise  # the client has disconnected
     except Exception as e:

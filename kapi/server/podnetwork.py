@@ -8,8 +8,6 @@ the private ranges of `--pod-network private`, which the machine does not reach 
 Upstream's kubelet makes no connections. Its pods are dialled directly, as upstream's API server does.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Collection

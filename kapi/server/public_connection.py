@@ -1,7 +1,5 @@
 """aiohttp's own loop over the requests of an HTTP/1.1 connection, for the releases that were not tested."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -3,8 +3,6 @@
 Source of the attributes that start with an underscore: aiohttp 3.14.5, web_protocol.py.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable

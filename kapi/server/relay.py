@@ -1,7 +1,5 @@
 """Relays another server's response, for logs, a pod's proxy and aggregated API servers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

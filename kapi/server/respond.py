@@ -1,7 +1,5 @@
 """Responses: one object or a Status in the form that was negotiated; compressed when large."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys
@@ -298,7 +296,7 @@ async def _send(ctx: Context, reply: Reply, body: Parts, *, zipped: bool) -> web
             del chunk  # not held while waiting
             await server.fairness.loop_budget.pieces.wait_for_budget()
         await response.write_eof(squeeze.flush() if squeeze else b'')
-    except (ConnectionResetError, TimeoutError):
+    except ConnectionResetError, TimeoutError:
         if ctx.raw.transport is not None:
             ctx.raw.transport.abort()
     return response

@@ -1,7 +1,5 @@
 """Ends the open connections of removed machines, such as their watches. Authentication refuses their new requests."""
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 from kapi.authn.x509 import CONFIGMAPS

@@ -1,7 +1,5 @@
 """Which handler serves which verb of a resource or subresource. Dispatch and discovery read these tables."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial

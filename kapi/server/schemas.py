@@ -3,8 +3,6 @@
 One object per server, so that schemas of custom resources can come and go without touching the built-in ones.
 """
 
-from __future__ import annotations
-
 from kapi import schemas as builtin
 from kapi.crd.openapi import component_name, component_schemas
 from kapi.errors import BadRequest, UndecodableObject

@@ -1,7 +1,5 @@
 """One API server: its parts, wired once, and the handler that aiohttp calls for every request."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Coroutine
 from functools import partial
 from typing import Any

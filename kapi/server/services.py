@@ -1,7 +1,5 @@
 """What the stages and handlers of a request may use: the type of `Context.server`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime
 

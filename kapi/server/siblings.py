@@ -4,8 +4,6 @@ Authentication, authorization, admission and discovery read the watch cache as i
 process, so its next request may reach one whose cache lacks the RoleBinding or the webhook that it has just created.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 
 import structlog

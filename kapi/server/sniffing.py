@@ -3,8 +3,6 @@
 Source: the MIME Sniffing standard, which Go's server follows. Its rarer types, such as fonts, count as binary data.
 """
 
-from __future__ import annotations
-
 import re
 
 SNIFFED_BYTES = 512

@@ -1,7 +1,5 @@
 """A client's request for an upgrade, passed on to another server; after its 101 only bytes pass."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

@@ -1,7 +1,5 @@
 """The bytes of a watch's events. They are rendered once for all watchers that get the same events in the same form."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache

@@ -5,8 +5,6 @@ answer: what the client says is read only to notice that it left.
 Source: apiserver pkg/endpoints/handlers/watch.go HandleWS, apimachinery pkg/util/httpstream/wsstream/stream.go Reader.
 """
 
-from __future__ import annotations
-
 import asyncio
 from base64 import b64encode
 from collections.abc import Callable

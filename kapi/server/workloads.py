@@ -1,7 +1,5 @@
 """The proxy's idle connections to pods, Services and ports of nodes."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The YAML of a request, with the errors that Kubernetes gives for it. Source of their texts: sigs.k8s.io/yaml."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import yaml

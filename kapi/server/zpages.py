@@ -3,8 +3,6 @@
 Source: apiserver pkg/server/{statusz,flagz}.
 """
 
-from __future__ import annotations
-
 from kapi.errors import NotAcceptable
 from kapi.server.context import Context, Reply
 from kapi.server.negotiation import JSON, YAML, Form, clauses

@@ -3,8 +3,6 @@
 A request that is under way may have been answered before a new reader's last write. So that reader waits for the next.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 

@@ -6,8 +6,6 @@ Drivers pass one suite, `tests/processes/kapi/storage/test_conformance.py`; so d
 driver over a driver. Source: apiserver storage/interfaces.go, reduced to what both etcd-like stores and memory can do.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol

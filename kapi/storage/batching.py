@@ -5,8 +5,6 @@ round, its own sync and its own wake-up of every watcher. A write waits only whi
 and further writes keep coming.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -14,8 +14,6 @@ last change that the cache has, which the store must repeat. If it does not, the
 derived from the cache is wrong too. Clients then notice its new run (`kcore.contracts.continuity`).
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import aclosing
@@ -214,7 +212,7 @@ class Cache:
         last = self._last_change
         position = last.rv - 1 if last else self.revision
         batches = self.storage.watch(REGISTRY, from_rv=position)
-        async with aclosing(cast('AsyncGenerator[Batch, None]', batches)):
+        async with aclosing(cast('AsyncGenerator[Batch]', batches)):
             async for batch in batches:
                 if batch.is_resumed:
                     return
@@ -244,7 +242,7 @@ class Cache:
             if event.key.startswith(MASTER_LEASES):
                 self.runs.observe(event)
         resources = [self.resource(resource_prefix(event.key)) for event in events]
-        self.notified += sum(map(ResourceCache.apply, resources, events))
+        self.notified += sum(map(ResourceCache.apply, resources, events, strict=False))
         for resource in resources:
             resource.hub.flush()
         trim(self._remembered, (r.history for r in self._resources.values()))

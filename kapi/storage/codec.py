@@ -6,8 +6,6 @@ occurrence is the object's own because the two values before it are names checke
 `kapi.migrations.forms` knows that a value needs no conversion.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import orjson

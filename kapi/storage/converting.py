@@ -1,7 +1,5 @@
 """A storage driver that wraps another, and converts each value that it reads."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
@@ -57,7 +55,7 @@ class ConvertingStorage(ABC):
         return self._seen(await self._inner.delete(key, check=seen_check, origin=origin))
 
     async def watch(self, prefix: str, *, from_rv: int) -> AsyncIterator[Batch]:
-        async with aclosing(cast('AsyncGenerator[Batch, None]', self._inner.watch(prefix, from_rv=from_rv))) as batches:
+        async with aclosing(cast('AsyncGenerator[Batch]', self._inner.watch(prefix, from_rv=from_rv))) as batches:
             async for batch in batches:
                 yield Batch(batch.rv, [*map(self._seen_event, batch.events)], batch.is_resumed)
 

@@ -1,7 +1,5 @@
 """Copies of the watch cache that lag as upstream's do, for `--pace kubernetes`."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Iterable

@@ -11,8 +11,6 @@ Irreversible: a Secret that cannot be decrypted is deleted only by the user's ex
 conditional writes.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping
 from contextlib import aclosing
@@ -131,7 +129,7 @@ class Sealer:
         sealed = body[size + NONCE_BYTES :]
         try:
             return self._unwrap(key, name.decode(), wrapped).decrypt(nonce, sealed, key.encode())
-        except (InvalidTag, UnicodeDecodeError, ValueError):
+        except InvalidTag, UnicodeDecodeError, ValueError:
             raise UndecryptableValue(f'{key}: the stored value is damaged or was sealed for another name') from None
 
     def _unwrap(self, of: str, name: str, wrapped: bytes) -> AESGCM:
@@ -285,7 +283,7 @@ class EncryptedStorage(ConvertingStorage):
         return self._seen(await self._inner.update(key, sealed, ttl_s=ttl_s, origin=origin))
 
     async def watch(self, prefix: str, *, from_rv: int) -> AsyncIterator[Batch]:
-        async with aclosing(cast('AsyncGenerator[Batch, None]', self._inner.watch(prefix, from_rv=from_rv))) as batches:
+        async with aclosing(cast('AsyncGenerator[Batch]', self._inner.watch(prefix, from_rv=from_rv))) as batches:
             async for batch in batches:
                 yield self._clear_batch(batch) if any(_covered(e.key) for e in batch.events) else batch
 

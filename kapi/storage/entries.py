@@ -1,7 +1,5 @@
 """The contents of the watch cache: a `CacheEntry` for each version of an object, and a `CacheEvent` for each change."""
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Callable
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """Keeps data that is derived from a cached resource, such as an index, up to date by the changes alone."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kapi.storage.entries import CacheEntry

@@ -4,8 +4,6 @@ When all histories together are too large, the largest one gives up its oldest c
 shorten their own resource's history alone.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Query parameters: `ca`, `cert`, `key` (paths) for TLS; `deadline_s` for the long
 for the name that the members must have.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -4,8 +4,6 @@ Keys with a time to live share leases: one lease serves the writes of a short wh
 not become a flood of leases. The lease lives a little longer than asked, so that no key goes too early.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 

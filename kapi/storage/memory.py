@@ -4,8 +4,6 @@ Theory: one append-only log of changes is the truth. The current map is an index
 current map with the log's tail undone, and a watcher is a position in the log.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import AsyncIterator

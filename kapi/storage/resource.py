@@ -1,7 +1,5 @@
 """The cached objects of one resource, with their index, recent changes and watchers."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right, insort
 from collections import defaultdict
 from collections.abc import Iterator

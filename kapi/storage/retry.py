@@ -5,8 +5,6 @@ primitive answers with the written revision, or None when the value had changed.
 value returns that instead of None, which saves the read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from kapi.storage.base import CONFLICT_RETRIES_MAX, Change, Check, RevisionConflict, Versioned

@@ -1,7 +1,5 @@
 """The run of this API server's watch cache, and the runs that share its past. See `kcore.contracts.continuity`."""
 
-from __future__ import annotations
-
 from hashlib import blake2s
 
 import orjson

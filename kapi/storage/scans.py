@@ -3,10 +3,7 @@
 The cache can change in a pause, so each pass takes a list that nothing else modifies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from kapi.storage.base import Versioned
 from kapi.storage.entries import CacheEntry
@@ -14,7 +11,6 @@ from kcore.pacing import run_in_slices
 from kcore.steps import ROW_BYTES as COPIED_ROW_BYTES
 from kcore.steps import Steps
 
-T = TypeVar('T')
 ENTRY_ROWS = 8
 """The cost of visiting an entry, in the unit of `kcore.steps`."""
 ROW_BYTES = 128
@@ -26,7 +22,7 @@ def cost_of(entry: CacheEntry) -> int:
     return ENTRY_ROWS + entry.size // ROW_BYTES
 
 
-async def map_entries(
+async def map_entries[T](
     function: Callable[[CacheEntry], T], entries: Sequence[CacheEntry], *, weight: int = 1
 ) -> list[T]:
     """The result of the function for each entry. The function is called in the order of the entries.

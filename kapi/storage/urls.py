@@ -1,7 +1,5 @@
 """Storage drivers by URL scheme: `memory://`, `kstore://a,b,c`, `etcd://a,b,c`. Each driver reads its own URL."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from urllib.parse import SplitResult, urlsplit
 

@@ -13,8 +13,6 @@ its client lists again or resumes from the last version it saw. Any other watche
 ended: it gets its buffer and then `WatchEnded`, and its client sees a complete response.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence

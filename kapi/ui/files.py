@@ -7,8 +7,6 @@ style sheets need the response's nonce. Style attributes are allowed, because th
 without Trusted Types.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import secrets

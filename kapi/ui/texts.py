@@ -3,8 +3,6 @@
 The browser has no YAML of its own, so a text means there what it means to `kctl apply`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, NoReturn
 

@@ -4,8 +4,6 @@ The agents keep the rates; here is nothing that a restart could lose, and every 
 node that did not answer is left alone for a while, so that it delays one answer and not each.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Quantities look as metrics-server writes them: CPU in nanocores or the largest u
 binary units. Source: metrics-server pkg/storage, pkg/api.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 from decimal import Decimal

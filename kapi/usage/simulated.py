@@ -1,7 +1,5 @@
 """Summaries for simulated nodes, which have no agent to ask: the `cpu` and `memory` of their pods' scripts. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 

@@ -4,8 +4,6 @@
 needs the same right as the list. Simulated nodes have no history.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

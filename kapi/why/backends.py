@@ -1,7 +1,5 @@
 """Which Services the Ingresses and Gateway routes name, and which of them the built-in proxy connects to."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ Our controllers state their cause in a header. For other controllers, the cause 
 the object's owner before the write.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from kapi.history.changes import Change, Ref

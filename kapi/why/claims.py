@@ -1,7 +1,5 @@
 """Why a PersistentVolumeClaim has no volume, or why its volume cannot be used."""
 
-from __future__ import annotations
-
 from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kapi.kinds.storage import storageclass

@@ -1,7 +1,5 @@
 """Why a container does not start, restarts, or is not ready. Built from its status, its output and the pod's events."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Why a ResourceClaim has no devices, and which of its claims a pod waits for."""
 
-from __future__ import annotations
-
 from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kapi.why.findings import Finding, Findings, events_of, listed

@@ -1,7 +1,5 @@
 """The answer of the route `why`: runs the rules of the object's kind and adds the chains of causes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kapi.errors import NotFound, Unavailable

@@ -1,7 +1,5 @@
 """One finding about an object, and the helpers that all rules share."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import AsyncIterator, Iterable, Sequence
 from dataclasses import dataclass

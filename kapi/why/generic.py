@@ -1,7 +1,5 @@
 """Findings that apply to every kind: a deletion that waits, writers that undo each other, conditions and events."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from itertools import islice, pairwise, takewhile

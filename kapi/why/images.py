@@ -1,7 +1,5 @@
 """Why the image of a container is not on its node."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kapi.history.changes import Ref

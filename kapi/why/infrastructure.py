@@ -1,7 +1,5 @@
 """Findings about what pods depend on: nodes and disruption budgets."""
 
-from __future__ import annotations
-
 from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kapi.kinds.policy import poddisruptionbudget

@@ -1,7 +1,5 @@
 """The sources of one explanation: the cluster's objects, and what the node agents know about a pod."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
@@ -75,7 +73,7 @@ class Inquiry(Reader):
             try:
                 async with asyncio.timeout(ANSWER_S):
                     self._answers[key] = await self._agents(node, path, params)
-            except (TimeoutError, Unreachable):
+            except TimeoutError, Unreachable:
                 self._questions_left = 0
                 self.notes.append(f'The output of containers may be missing, because node {node} did not answer.')
         return self._answers.get(key)

@@ -1,7 +1,5 @@
 """What goes wrong because nodes share the addresses, ports and files of a machine, and where private nodes help."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

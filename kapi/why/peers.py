@@ -1,7 +1,5 @@
 """Evaluates the rules of NetworkPolicies. Where the user may not read what decides, a connection counts as allowed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from kapi.history.changes import Ref

@@ -1,7 +1,5 @@
 """Why a pod is Pending, not ready, restarted or evicted."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace

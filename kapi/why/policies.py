@@ -1,7 +1,5 @@
 """Explains what NetworkPolicies block (DNS, a Service's clients, the built-in ingress), and mistakes in a policy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 

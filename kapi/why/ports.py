@@ -1,7 +1,5 @@
 """Compares the port of a probe or a Service with the sockets on which the pod listens."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kapi.why.findings import listed

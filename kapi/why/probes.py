@@ -1,7 +1,5 @@
 """Advice for a probe that fails, by the way in which it fails."""
 
-from __future__ import annotations
-
 from kapi.why.inquiry import Inquiry
 from kapi.why.ports import Mismatch, mismatch, number_of
 from kapi.why.remedies import Remedies, advice_for

@@ -1,7 +1,5 @@
 """Why the API server refused a write: quotas, webhooks, policies, field ownership, disruption budgets."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Advice for the messages with which a node refuses to pull, mount or start something."""
 
-from __future__ import annotations
-
 import re
 
 Remedies = tuple[tuple[str, str], ...]

@@ -1,7 +1,5 @@
 """Why an Ingress, a Gateway or one of its routes serves no requests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from kapi.history.changes import Ref

@@ -4,8 +4,6 @@ The scheduler's event names only the first filter that rejects a node. The table
 pod, as of the scheduler's last attempt.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from decimal import Decimal

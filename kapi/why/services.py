@@ -1,7 +1,5 @@
 """Why a Service has nowhere to send traffic, and what a NetworkPolicy does to the pods and Services behind it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from kapi.history.changes import Ref

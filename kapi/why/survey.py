@@ -1,7 +1,5 @@
 """Why the devices of a cluster do not satisfy a claim. It runs the scheduler's search on what the user may read."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace

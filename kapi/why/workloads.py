@@ -1,7 +1,5 @@
 """Why a workload lacks pods, why its rollout stands still, and why an autoscaler does not scale."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from kapi.history.changes import Ref

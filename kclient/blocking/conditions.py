@@ -1,7 +1,5 @@
 """The conditions of `kubectl wait --for`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kclient.blocking import jsonpath

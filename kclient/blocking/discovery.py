@@ -4,8 +4,6 @@
 category. Two requests in the aggregated form; a server without it is asked group by group.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Downloads a manifest for a caller without an event loop, or for one that cannot wait on its own."""
 
-from __future__ import annotations
-
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """Command-line errors: one line in kubectl's format, and exit code 1 for all but `UnsupportedUsage`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from http.client import responses

@@ -1,7 +1,5 @@
 """The permissions that joining machines need, as RBAC objects. Pure."""
 
-from __future__ import annotations
-
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 

@@ -5,8 +5,6 @@ Requests go to the first server that accepts a connection; 429 and 503 are retri
 Credentials are renewed before each request. After a 401, the request is repeated once if there are new ones.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import re

@@ -5,8 +5,6 @@ which is public and signed with each token, so that a token's holder can authent
 Source: kubeadm's bootstrap token phase, cluster-bootstrap/token/api.
 """
 
-from __future__ import annotations
-
 import base64
 import secrets
 import string

@@ -3,8 +3,6 @@ r"""kubectl's JSONPath templates: text, `{PATH}`, `{"\n"}` and `{range PATH}…{
 `kcore.meta.jsonpath` has the paths. Source: kubernetes.io/docs/reference/kubectl/jsonpath.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator

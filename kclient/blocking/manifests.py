@@ -1,7 +1,5 @@
 """Manifests: files, directories, `-`; several documents each, Lists unpacked; errors name file, line and column."""
 
-from __future__ import annotations
-
 import glob
 import io
 from collections.abc import Callable, Iterable, Iterator, Sequence

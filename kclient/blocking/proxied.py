@@ -1,7 +1,5 @@
 """Blocking connections through an HTTP, HTTPS or SOCKS proxy."""
 
-from __future__ import annotations
-
 import base64
 import http.client
 import socket

@@ -1,7 +1,5 @@
 """The list of controllers: to add one, write its folder and name it here."""
 
-from __future__ import annotations
-
 from kcontrol.controller import Controller, Loop
 from kcontrol.controllers.attachdetach import reconcile as attachdetach
 from kcontrol.controllers.bootstrap import reconcile as bootstrap

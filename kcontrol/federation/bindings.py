@@ -1,7 +1,5 @@
 """The spec of a ResourceBinding, which records where a template is placed. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """How many replicas fit into a member, node by node. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 

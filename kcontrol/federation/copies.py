@@ -4,8 +4,6 @@ Server-side apply cannot refuse to take over an existing object. So a copy is ma
 conditional merge patches. An annotation lists the fields that the hub has set, so that it can remove them later.
 """
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import Any
 
@@ -120,5 +118,5 @@ def contains(live: Any, wanted: Any) -> bool:
     if isinstance(wanted, dict) and isinstance(live, dict):
         return all(contains(live.get(key), value) for key, value in wanted.items())
     if isinstance(wanted, list) and isinstance(live, list):
-        return len(live) == len(wanted) and all(map(contains, live, wanted))
+        return len(live) == len(wanted) and all(map(contains, live, wanted, strict=False))
     return live == wanted or (live is None and not wanted)

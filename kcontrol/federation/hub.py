@@ -1,7 +1,5 @@
 """The state that the hub's controllers share."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from kcontrol.controller import Ctx

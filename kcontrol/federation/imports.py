@@ -5,8 +5,6 @@ An export's `exportedLabels` and `exportedAnnotations` go to the ServiceImports.
 Source: KEP-1645; kubernetes-sigs/mcs-api, pkg/apis/v1alpha1/serviceimport.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The hub's caches of one member, and the only code that creates, changes or deletes copies."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Keeps a `Member` for each MemberCluster: probes it, renews its token, and completes its departure."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

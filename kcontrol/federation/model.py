@@ -1,7 +1,5 @@
 """References to objects, and helpers for all kinds. Pure."""
 
-from __future__ import annotations
-
 import hashlib
 from copy import deepcopy
 from datetime import datetime

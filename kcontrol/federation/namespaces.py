@@ -1,7 +1,5 @@
 """Copies a namespace of the hub to a member. Its labels restrict its workloads, so they must arrive first. Pure."""
 
-from __future__ import annotations
-
 from kcontrol.federation.model import Ref
 from kcore.contracts.programs import ENFORCE_LABEL, labelled_level
 from kcore.meta.gvk import NAMESPACES

@@ -3,8 +3,6 @@
 Source: Karmada, pkg/apis/policy/v1alpha1/override_types.go.
 """
 
-from __future__ import annotations
-
 import re
 from copy import deepcopy
 from typing import Any
@@ -49,7 +47,7 @@ def _place(obj: Any, path: str) -> tuple[Obj, str]:
         for step in steps:
             obj = obj[int(step) if isinstance(obj, list) else step]
         found = obj[key]
-    except (LookupError, ValueError, TypeError):
+    except LookupError, ValueError, TypeError:
         found = None
     if not isinstance(found, str):
         raise PatchFailed(f'there is no image at {path}')

@@ -1,7 +1,5 @@
 """Which members get an object, and how many replicas each. Pure."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime

@@ -3,8 +3,6 @@
 Source of the order: Karmada, pkg/apis/policy/v1alpha1/propagation_types.go (Priority).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kcontrol.federation.model import kind_of

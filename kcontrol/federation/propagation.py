@@ -1,7 +1,5 @@
 """Reconciles one template: its binding, its copies in the members, and its status."""
 
-from __future__ import annotations
-
 import math
 from functools import partial
 

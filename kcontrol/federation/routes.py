@@ -1,7 +1,5 @@
 """The endpoints at which one member reaches a Service that another exports. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
@@ -39,7 +37,7 @@ def agents_of(nodes: Iterable[Obj]) -> tuple[Agent, ...]:
 def _agent(node: Obj) -> Agent | None:
     try:
         return Agent(name_of(node), spec_of(node)['podCIDR'], *split_address(annotations_of(node)[CARRIER_ANNOTATION]))
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None
 
 

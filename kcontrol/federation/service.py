@@ -1,7 +1,5 @@
 """Starts the hub's controllers, and turns changes in the hub and in its members into keys of their queues."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The health of one copy, and a template's status from all of its copies. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

@@ -1,15 +1,13 @@
 """The worker loop that reconciles the keys of each of the hub's queues."""
 
-from __future__ import annotations
-
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Hashable
 from typing import NoReturn
 
 import structlog
 
 from kclient.errors import AlreadyExists, ClientError, Conflict, NotFound
 from kclient.informer import Informer
-from kclient.queue import K, WorkQueue
+from kclient.queue import WorkQueue
 from kclient.store import Store
 
 log = structlog.get_logger('kcontrol.federation')
@@ -28,7 +26,7 @@ def filled(informer: Informer) -> Store:
     return informer.store
 
 
-async def work(queue: WorkQueue[K], reconcile: Callable[[K], Awaitable[None]]) -> NoReturn:
+async def work[K: Hashable](queue: WorkQueue[K], reconcile: Callable[[K], Awaitable[None]]) -> NoReturn:
     while True:
         key = await queue.get()
         try:

@@ -3,8 +3,6 @@
 Source of the sampling rule and of the handling of nominated pods: pkg/scheduler/schedule_one.go, framework/runtime.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from operator import add
@@ -91,7 +89,9 @@ class Attempt:
             elif plugin.score_loads and len(loads) > 1:
                 each = plugin.score_loads(self.pod, loads)
                 if each:
-                    by_load = [*map(add, by_load, each if weight == 1 else [weight * score for score in each])]
+                    by_load = [
+                        *map(add, by_load, each if weight == 1 else [weight * score for score in each], strict=False)
+                    ]
         top = -1
         winners = 0
         ranked = sorted(range(len(loads)), key=by_load.__getitem__, reverse=True)

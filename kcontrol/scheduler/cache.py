@@ -5,8 +5,6 @@ Plugins read it directly: an attempt is synchronous, so nothing changes during o
 binding, when the binding fails, or when it expires.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 
 from kcontrol.scheduler.devices import Devices

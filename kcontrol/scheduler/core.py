@@ -4,8 +4,6 @@ Safety rests on two facts: a pod is decided only when it is pending and not assu
 until the API's answer is certain. So room is never given twice and a pod is never bound twice.
 """
 
-from __future__ import annotations
-
 import heapq
 import random
 from collections import deque

@@ -4,8 +4,6 @@ One loop decides, a pool of workers writes. The answer to a binding can be lost 
 read back until its fate is certain, and stays assumed meanwhile.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence

@@ -5,8 +5,6 @@ a search is kept for all pods whose claims ask for the same, until the node's de
 Source: pkg/scheduler/framework/plugins/dynamicresources.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 import random

@@ -3,8 +3,6 @@
 Source: pkg/scheduler/schedule_one.go; the PostFilter steps of DynamicResources and DefaultPreemption.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import NamedTuple

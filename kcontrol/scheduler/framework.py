@@ -4,8 +4,6 @@ A plugin is a record of pure functions. Each looks at the pod once and answers f
 if it does not apply to the pod. Source: KEP-624 (scheduling framework), KEP-4247 (queueing hints).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum

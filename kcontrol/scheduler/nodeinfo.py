@@ -1,7 +1,5 @@
 """`NodeInfo`: a node and the pods on it, with running sums."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 

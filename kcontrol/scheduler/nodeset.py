@@ -4,16 +4,10 @@ Every node has a slot, and a set of nodes has the bits of their slots. One `&` t
 that a Python loop needs for four.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import compress
-from typing import TypeVar
 
 NodeSet = int
-A = TypeVar('A')
-B = TypeVar('B')
-T = TypeVar('T')
 _DIGITS = bytes.maketrans(b'01', b'\0\1')
 
 
@@ -22,7 +16,7 @@ def without(nodes: NodeSet, others: NodeSet) -> NodeSet:
     return nodes ^ (nodes & others)
 
 
-def members(nodes: NodeSet, by_slot: Sequence[T]) -> Iterator[T]:
+def members[T](nodes: NodeSet, by_slot: Sequence[T]) -> Iterator[T]:
     """The entries of `by_slot` for `nodes`, in order."""
     low = max(0, (nodes & -nodes).bit_length() - 1)
     return compress(by_slot[low : nodes.bit_length()], f'{nodes >> low:b}'.encode().translate(_DIGITS)[::-1])
@@ -61,7 +55,7 @@ def take(nodes: NodeSet, start: int, count: int) -> tuple[NodeSet, int]:
     return ahead << start | rest, end
 
 
-def regroup(groups: Mapping[A, NodeSet], key: Callable[[A], T]) -> dict[T, NodeSet]:
+def regroup[A, T](groups: Mapping[A, NodeSet], key: Callable[[A], T]) -> dict[T, NodeSet]:
     """Map the keys of `groups` through `key`, and unite the node sets that get the same new key."""
     found: dict[T, NodeSet] = {}
     for old, nodes in groups.items():
@@ -70,7 +64,7 @@ def regroup(groups: Mapping[A, NodeSet], key: Callable[[A], T]) -> dict[T, NodeS
     return found
 
 
-def refine(groups: Mapping[A, NodeSet], by: Mapping[B, NodeSet], merge: Callable[[A, B], A]) -> dict[A, NodeSet]:
+def refine[A, B](groups: Mapping[A, NodeSet], by: Mapping[B, NodeSet], merge: Callable[[A, B], A]) -> dict[A, NodeSet]:
     """Split each node set of `groups` by the sets of `by`, and combine their keys with `merge`.
 
     A node's first set in `by` counts. Nodes in none keep their key.

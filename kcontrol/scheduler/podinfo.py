@@ -1,7 +1,5 @@
 """`PodInfo`: one version of a pod as the scheduler reads it, parsed once, immutable."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

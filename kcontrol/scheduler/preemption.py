@@ -6,8 +6,6 @@ highest-victim priority, lowest sum of priorities, fewest victims, latest start 
 Source: Kubernetes documentation, "Pod Priority and Preemption"; kube-scheduler's default preemption plugin.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass

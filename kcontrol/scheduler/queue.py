@@ -6,8 +6,6 @@ scheduling gates, or whose ResourceClaims are missing, wait outside.
 Pure: time comes from the caller's clock. Source: KEP-4247.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import OrderedDict
 from collections.abc import Callable, Mapping, Sequence

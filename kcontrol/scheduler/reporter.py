@@ -4,8 +4,6 @@ Irreversible: a pod is preempted after a read of the preemptor. A victim's prior
 match.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import structlog

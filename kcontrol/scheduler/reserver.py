@@ -9,8 +9,6 @@ Irreversible: a device is released only for a pod that the scheduler has not bou
 not find.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Sequence

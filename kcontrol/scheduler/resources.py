@@ -1,7 +1,5 @@
 """Computes a pod's resource requests as integers (see `kcore.meta.podresources.in_integers`)."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import NamedTuple

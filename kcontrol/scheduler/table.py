@@ -4,20 +4,16 @@ A change only marks its slot. `refresh` brings the indexes up to date, at a cost
 The slots are dense and shuffled, so any run of them is a fair sample of zones and node pools.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Hashable, Mapping
 from operator import attrgetter
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from kcontrol.scheduler.nodeinfo import NodeInfo
 from kcontrol.scheduler.nodeset import Column, NodeSet, members
 from kcontrol.scheduler.resources import CPU, MEMORY, Amounts, evenness
 from kcontrol.scheduler.terms import Taint
 
-K = TypeVar('K')
-V = TypeVar('V')
 _NOTHING: Mapping[Any, Any] = {}
 _VACANT = NodeInfo('', {}, False, (), {}, {})
 _PRIORITY = attrgetter('priority')
@@ -25,7 +21,7 @@ FEW_LOADS = 50
 """Up to this many `Load` groups, testing each against a node set is faster than listing the set's nodes."""
 
 
-def _toggle(sets: dict[K, NodeSet], key: K, bit: NodeSet) -> None:
+def _toggle[K](sets: dict[K, NodeSet], key: K, bit: NodeSet) -> None:
     nodes = sets.get(key, 0) ^ bit
     if nodes:
         sets[key] = nodes
@@ -33,7 +29,7 @@ def _toggle(sets: dict[K, NodeSet], key: K, bit: NodeSet) -> None:
         del sets[key]
 
 
-class Groups(dict[V, NodeSet]):
+class Groups[V](dict[V, NodeSet]):
     """An index of node sets by one property of a node. Nodes whose property is None are left out."""
 
     def __init__(self) -> None:
@@ -48,7 +44,7 @@ class Groups(dict[V, NodeSet]):
                     _toggle(self, value, 1 << slot)
 
 
-class Index(Generic[K, V]):
+class Index[K, V]:
     """An index of node sets by the keys and values of a mapping that each node has, such as its labels."""
 
     def __init__(self) -> None:

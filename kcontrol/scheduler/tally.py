@@ -5,8 +5,6 @@ then follows each pod that comes or goes. *Matching* tallies count the pods that
 *Held* tallies count the pods that carry a term themselves (symmetric anti-affinity).
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Collection, Mapping
 from typing import NamedTuple

@@ -7,10 +7,8 @@ Source of the rules: Kubernetes API reference, core/v1 NodeSelectorTerm, Tolerat
 TopologySpreadConstraint.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 import orjson
 
@@ -20,8 +18,6 @@ from kcore.meta.objects import Obj
 
 Labels = Mapping[str, str]
 Label = tuple[str, str]
-K = TypeVar('K')
-V = TypeVar('V')
 REQUIRED = 'requiredDuringSchedulingIgnoredDuringExecution'
 PREFERRED = 'preferredDuringSchedulingIgnoredDuringExecution'
 SELECTORS_MAX = 1_024
@@ -96,7 +92,7 @@ class Requirement(NamedTuple):
         try:
             have = int(value)
             bound = int(self.values[0])
-        except (ValueError, IndexError):
+        except ValueError, IndexError:
             return False
         return have > bound if self.operator == 'Gt' else have < bound
 
@@ -212,7 +208,7 @@ IN_NAMESPACE = ''
 """A key that no label has. It lets a SelectorIndex treat the namespace as one more label."""
 
 
-class SelectorIndex(Generic[K, V]):
+class SelectorIndex[K, V]:
     """Entries that select pods. Each is filed under one label that it needs, so a pod is tested against few."""
 
     def __init__(self) -> None:

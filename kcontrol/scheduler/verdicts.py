@@ -1,7 +1,5 @@
 """The verdict of every filter on every node, for `kctl why`. Scheduling itself stops at a node's first rejection."""
 
-from __future__ import annotations
-
 from heapq import nsmallest
 from operator import add
 

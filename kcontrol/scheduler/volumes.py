@@ -5,8 +5,6 @@ a pod. Until the informers show that, the choice is remembered, so that no other
 Source: pkg/scheduler/framework/plugins/volumebinding/binder.go, volume_binding.go.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container, Iterable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Services and workload controllers: which other pods belong together with a pod (default topology spread)."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from kcontrol.scheduler.podinfo import PodInfo

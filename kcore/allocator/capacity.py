@@ -1,7 +1,5 @@
 """How much of a device's capacity a request consumes. Source: KEP-5075; consumable_capacity.go."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 
 from kcore.meta import quantity

@@ -3,8 +3,6 @@
 Source: KEP-5004; pkg/scheduler/framework/plugins/dynamicresources/extendeddynamicresources.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from kcore.meta import quantity

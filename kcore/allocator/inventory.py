@@ -1,12 +1,10 @@
 """The devices that ResourceSlices publish, by pool and by node, and what allocations take of them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from decimal import Decimal
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kcore.meta import quantity
 from kcore.meta.devices import rule_selects
@@ -14,8 +12,6 @@ from kcore.meta.objects import Obj, name_of, spec_of
 from kcore.meta.podresources import exactly
 from kcore.meta.selectors import selects_node
 
-K = TypeVar('K')
-V = TypeVar('V')
 ANY_NODE = ''
 """Stands for the node of a slice that names none. Its devices may be available on any node."""
 PoolId = tuple[str, str]
@@ -212,7 +208,7 @@ class DeviceInventory:
         return self._pools[identity]
 
 
-def _count(counts: dict[K, Counter[V]], key: K, value: V, sign: int) -> None:
+def _count[K, V](counts: dict[K, Counter[V]], key: K, value: V, sign: int) -> None:
     inner = counts.setdefault(key, Counter())
     inner[value] += sign
     if not inner[value]:

@@ -1,7 +1,5 @@
 """What a claim asks for, and whether a device answers one of its requests."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A claim's `status.allocation`: how the picks of a search become one, and whether its devices are ready for a pod."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from kcore.allocator.inventory import Device, DeviceId

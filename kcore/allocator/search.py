@@ -4,8 +4,6 @@ Requests are served in order, each with the first devices that fit, and a dead e
 complete solution counts. Counting ahead skips only dead ends, so it does not change which solution that is.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from decimal import Decimal

@@ -3,8 +3,6 @@
 Source: dynamic-resource-allocation/cel/compile.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 from typing import Any

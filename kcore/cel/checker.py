@@ -3,8 +3,6 @@
 It accepts what cel-go accepts, and reports in cel-go's words. Source: cel-go checker/checker.go.
 """
 
-from __future__ import annotations
-
 from collections import ChainMap
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Whether an expression is accepted: its syntax, its types and its constants."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kcore.cel import literals

@@ -3,8 +3,6 @@
 Source: the CEL language definition (evaluation); apiserver pkg/apis/cel/config.go for the limits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """The tokens of an expression and the values of its literals. Source: the CEL language definition (lexis)."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Any, NamedTuple
@@ -111,7 +109,7 @@ class Tokens:
                 return float(sign + text)
             number = int(sign + text.rstrip('uU'), 16 if 'x' in text else 10)
             return int64(number) if kind == 'int' else uint64(number)
-        except (ValueError, OverflowError, KeyError, EvalError):
+        except ValueError, OverflowError, KeyError, EvalError:
             raise self.error(offset, f'invalid {kind} literal') from None
 
 

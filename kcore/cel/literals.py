@@ -3,8 +3,6 @@
 Source: cel-go cel/validator.go, ext/formatting.go, interpreter/decorators.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

@@ -3,8 +3,6 @@
 The evaluator runs macros directly. Source: cel-go parser/macro.go, ext/comprehensions.go.
 """
 
-from __future__ import annotations
-
 from kcore.cel.parser import Expr
 from kcore.cel.values import type_name
 

@@ -1,7 +1,5 @@
 """How expressions spell field names that are no identifiers. Source: apiserver pkg/cel/escaping.go."""
 
-from __future__ import annotations
-
 import re
 
 RESERVED_WORDS = frozenset(

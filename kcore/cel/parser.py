@@ -3,8 +3,6 @@
 Source: the CEL language definition (syntax); cel-go parser/macro.go, ext/comprehensions.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, Literal

@@ -4,8 +4,6 @@ The price is charged before the call. Unlike upstream's, it includes the size of
 the arguments. Source: cel-go interpreter/runtimecost.go, apiserver pkg/cel/library/cost.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

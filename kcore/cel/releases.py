@@ -4,8 +4,6 @@ A release evaluates the libraries that it has, but accepts in new expressions on
 that a cluster can be rolled back.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kcore.features import ungated

@@ -1,7 +1,5 @@
 """The types of the checker, and which of them fit each other. Source: cel-go checker/types.go."""
 
-from __future__ import annotations
-
 from collections import ChainMap
 from collections.abc import Callable, Iterable, MutableMapping
 from dataclasses import dataclass, field
@@ -62,7 +60,11 @@ def more_general(a: Type, b: Type) -> Type:
 
 
 def _covers(a: Type, b: Type) -> bool:
-    return a == DYN or a.variable or (a.name == b.name and (a.name == 'type' or all(map(_covers, a.of, b.of))))
+    return (
+        a == DYN
+        or a.variable
+        or (a.name == b.name and (a.name == 'type' or all(map(_covers, a.of, b.of, strict=False))))
+    )
 
 
 class Inference:
@@ -115,7 +117,7 @@ class Inference:
             return True
         if NULL in {a, b}:
             return _NEVER_NULL.isdisjoint((a.name, b.name)) and not b.variable
-        return a.name == b.name and (a.name == 'type' or all(map(self._fits, a.of, b.of)))
+        return a.name == b.name and (a.name == 'type' or all(map(self._fits, a.of, b.of, strict=False)))
 
     def _bind(self, variable: Type, t: Type) -> bool:
         self.resolved(t)  # refuses a type that has grown too large through its variables

@@ -1,7 +1,5 @@
 """CEL's values. JSON values stand for themselves; every other type is a class that has its name in `cel_type`."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass
@@ -149,7 +147,7 @@ def equal(a: Any, b: Any) -> bool:
     if type(a) is type(b) is dict:
         return all(equal(value, b[key]) for key, value in a.items())
     if type(a) is type(b) is list:
-        return all(map(equal, a, b))
+        return all(map(equal, a, b, strict=False))
     return (type(a) is bool) == (type(b) is bool)
 
 

@@ -1,6 +1,4 @@
 """What the API server and the controllers agree on about the objects that Kubeling adds to upstream's defaults."""
 
-from __future__ import annotations
-
 ADDON_MANAGER = 'kubeling-addons'
 """The field manager of Kubeling's add-on objects. One with no other manager yields to a user's of the same name."""

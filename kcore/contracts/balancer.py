@@ -1,7 +1,5 @@
 """What the load balancer controller, the node agents and the ingress agree on."""
 
-from __future__ import annotations
-
 from kcore.ip import join_address
 from kcore.meta.objects import Obj, get_path
 

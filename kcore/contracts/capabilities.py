@@ -1,7 +1,5 @@
 """The machine capabilities that a node agent reports and `kctl` shows."""
 
-from __future__ import annotations
-
 CAPABILITIES_ANNOTATION = 'node.kubeling.dev/capabilities'
 """The Node annotation with a JSON list of rows: what containers need, what they get, and an administrator's command."""
 NO_IMAGES = 'stand-ins only'

@@ -7,8 +7,6 @@
    Otherwise the question is repeated, so a lost message does no harm.
 """
 
-from __future__ import annotations
-
 CAUGHT_UP_PATH = '/kubeling/caught-up'
 ANSWER_PATH = f'{CAUGHT_UP_PATH}/answer'
 HEADER = 'Kubeling-Component'

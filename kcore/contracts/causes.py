@@ -3,8 +3,6 @@
 The API server keeps it in the audit record and in the history. It is the client's own statement and grants nothing.
 """
 
-from __future__ import annotations
-
 import json
 from typing import NamedTuple
 
@@ -37,7 +35,7 @@ class Cause(NamedTuple):
         """Parse the header. Unknown and malformed fields are left out."""
         try:
             found = json.loads(header)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return cls()
         fields = found.items() if isinstance(found, dict) else ()
         return cls(**{k: v for k, v in fields if k in cls._fields and isinstance(v, str) and v.isprintable()})

@@ -1,7 +1,5 @@
 """What the API server, the controllers and the node agent share about trust bundles and pod certificates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kcore.meta.gvk import Resource

@@ -1,7 +1,5 @@
 """What node agents and controllers agree on about the cluster's name servers."""
 
-from __future__ import annotations
-
 CLUSTER_DOMAIN = 'cluster.local'
 NAMESPACE = 'kube-system'
 SERVICE = 'kube-dns'

@@ -4,8 +4,6 @@ Members may have equal pod ranges. So each has a /16 of `MAPPED_PREFIXES`, and t
 addresses. Source of the labels and the domain: KEP-1645, the Multi-Cluster Services API.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import orjson
@@ -80,7 +78,8 @@ class AgentRoster:
             given = orjson.loads(text)
             agents = tuple(Agent(a['node'], a['pods'], a['address'], a['port']) for a in given['agents'])
             revoked = {key: str(time) for key, time in dict(given.get('revoked', ())).items()}
-            member, authority = str(given['member']), str(given['authority'])
+            member = str(given['member'])
+            authority = str(given['authority'])
             roster = AgentRoster(member, given['mapped'], authority, agents, given['own'], revoked)
         except (KeyError, TypeError) as e:
             raise ValueError(f'the roster is malformed: {e}') from e

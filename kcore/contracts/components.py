@@ -1,7 +1,5 @@
 """What a supervisor tells a node agent about the components that the agent shows as mirror pods: one file for each."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
@@ -67,6 +65,7 @@ class Runs:
         """The file's content; None if it is missing or damaged, as after a power cut."""
         try:
             state = read_state(disk, path)
-            return Runs(**state | {key: state[key] and Run(**state[key]) for key in ('latest', 'previous')})
-        except (FileNotFoundError, Damaged, KeyError, TypeError):
+            state |= {key: state[key] and Run(**state[key]) for key in ('latest', 'previous')}
+            return Runs(**state)
+        except FileNotFoundError, Damaged, KeyError, TypeError:
             return None

@@ -21,7 +21,5 @@ servers that name no run, an API server whose memory went back with the disk, an
 store since before the image.
 """
 
-from __future__ import annotations
-
 RUNS_HEADER = 'Kubeling-Runs'
 """A header of each watch response: the server's own run, and then the others of the same past, separated by commas."""

@@ -1,7 +1,5 @@
 """The names of CSI volumes on which the attach controller and the node agents agree. Source: pkg/volume/csi."""
 
-from __future__ import annotations
-
 import hashlib
 
 

@@ -1,7 +1,5 @@
 """The kinds and marks of a federation. See docs/operate/federation.md."""
 
-from __future__ import annotations
-
 from kcore.meta.gvk import Resource
 
 GROUP = 'federation.kubeling.dev'

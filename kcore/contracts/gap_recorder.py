@@ -1,7 +1,5 @@
 """The record of what a component did not enforce. See `kcore.contracts.gaps`."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 from pathlib import Path

@@ -4,8 +4,6 @@ What relies on a gap can work here and fail there. Each component lists its gaps
 reports them. Events would not do for that, because they are dropped under load and deleted with their namespace.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
@@ -81,7 +79,7 @@ def load(disk: Disk, node: Path) -> dict[Gap, Occurrence]:
         return {}
     try:
         return {Gap(name): Occurrence(**fields) for name, fields in state['gaps'].items()}
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         raise Damaged(f'{node / FILE} is damaged, or of a newer release') from None
 
 

@@ -1,7 +1,5 @@
 """What the controller manager, the node agents and the ingress proxy agree on: kinds, labels and conditions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import NamedTuple

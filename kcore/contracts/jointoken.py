@@ -3,8 +3,6 @@
 Source: cluster-bootstrap/token/{api,jws}.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import hmac

@@ -5,8 +5,6 @@ has the name of its question. Cluster DNS stands in for a resolver of the machin
 container gets `POD_IP`. The mark is on the Service `kube-dns`, which is created once and which every node watches.
 """
 
-from __future__ import annotations
-
 from kcore.contracts.clusterdns import NAMESPACE, SERVICE
 from kcore.meta.objects import Obj, annotations_of, spec_of
 

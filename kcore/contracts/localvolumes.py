@@ -4,8 +4,6 @@ A store is a directory of volumes on one machine. A LocalVolume is one volume or
 writes its spec, and a node of that store does the work and writes its status.
 """
 
-from __future__ import annotations
-
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, annotations_of, get_path, labels_of, uid_of
 

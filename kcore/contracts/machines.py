@@ -1,7 +1,5 @@
 """What a Node publishes about its machine and about pod traffic between machines."""
 
-from __future__ import annotations
-
 CARRIER_ANNOTATION = 'kubeling.dev/carrier'
 """IP:PORT at which the node's agent accepts links from other agents."""
 NETWORK_ANNOTATION = 'kubeling.dev/machine-network'

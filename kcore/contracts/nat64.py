@@ -5,8 +5,6 @@ Where an object must name one of them in IPv6, it has the IPv4 address after a p
 The prefix is reserved for local translators (RFC 8215).
 """
 
-from __future__ import annotations
-
 from kcore.ip import IPV4, IPV6, Family, within
 
 PREFIX = '64:ff9b:1::'

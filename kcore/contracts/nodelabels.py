@@ -1,7 +1,5 @@
 """The labels that a node may give itself. Source: k8s.io/kubelet pkg/apis/well_known_labels.go."""
 
-from __future__ import annotations
-
 KUBELET_LABELS = frozenset({
     'kubernetes.io/hostname', 'kubernetes.io/arch', 'kubernetes.io/os', 'beta.kubernetes.io/instance-type',
     'node.kubernetes.io/instance-type', 'failure-domain.beta.kubernetes.io/region',

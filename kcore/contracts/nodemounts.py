@@ -1,7 +1,5 @@
 """Directories and files of the machine that appear in a node's root directory, as kind's `extraMounts` do."""
 
-from __future__ import annotations
-
 from pathlib import PurePosixPath
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ The components take their seconds from this table, and the manual's "What happen
 The values are the defaults of Kubernetes 1.34. `scripts/twin races` compares their effect with a real cluster.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final, Literal, NamedTuple
 

@@ -5,8 +5,6 @@ kube-system. A group's name is a hash of its definition: equal selectors share i
 addresses of its previous version.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace

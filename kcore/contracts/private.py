@@ -1,7 +1,5 @@
 """What the components of a cluster with private addresses (`--pod-network private`) agree on."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import NamedTuple

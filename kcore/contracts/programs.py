@@ -1,7 +1,5 @@
 """The rules for a pod's access to its node's machine, on which the API server and the node agent must agree."""
 
-from __future__ import annotations
-
 from typing import Literal
 
 from kcore.meta.objects import Obj, labels_of

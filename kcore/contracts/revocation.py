@@ -4,8 +4,6 @@
 `node.NAME` revokes the certificates that were issued to this node up to the entry's time, so the name can be reused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from email.utils import parsedate_to_datetime

@@ -1,7 +1,5 @@
 """What the API server and the controller manager agree on about ServiceCIDRs."""
 
-from __future__ import annotations
-
 from kcore.contracts.private import RESERVED_IPV6
 from kcore.ip import IPV4, IPRange, ip_range, ip_ranges
 from kcore.meta.objects import Obj, name_of, spec_of

@@ -1,7 +1,5 @@
 """Names and addresses of simulated nodes (`knode.fleet`), and the annotations that script simulated containers."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

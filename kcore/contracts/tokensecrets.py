@@ -3,8 +3,6 @@
 Source: pkg/serviceaccount/legacy.go, pkg/controlplane/controller/legacytokentracking.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 TOKEN_SECRET_TYPE = 'kubernetes.io/service-account-token'  # noqa: S105 — no secret

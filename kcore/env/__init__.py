@@ -6,8 +6,6 @@ machine; `Env.sim(seed)` is virtual time, an in-memory disk and an in-memory net
 Code that needs the real kernel, such as volumes and runtimes, calls it directly.
 """
 
-from __future__ import annotations
-
 import os
 import random
 import time

@@ -3,8 +3,6 @@
 The event loop's own servers cannot: they give a connection's descriptor to nobody before its TLS handshake is done.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

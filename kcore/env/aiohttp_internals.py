@@ -4,8 +4,6 @@ They change even in patch releases, so they are used only on the releases that w
 `ALLOWED` first, and looks the name up only then: an import at the top of a module would fail on a release without it.
 """
 
-from __future__ import annotations
-
 import os
 
 import aiohttp

@@ -4,8 +4,6 @@ With SO_REUSEPORT each process has a queue of its own, and a frozen one keeps ge
 From a single queue it takes none. So a process that starts asks the others for their socket, over Unix sockets.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Lets aiohttp open its connections through any `Network`."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Blocking calls are plain methods of `Disk`; a caller on the event loop that must
 `await env.disk.offload(file.sync)`. Under simulation `offload` runs inline after a virtual delay.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -19,11 +17,10 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 from kcore.env.processes import run_queue_s
 
-T = TypeVar('T')
 SECTOR_BYTES = 512
 """A disk writes an aligned piece of this size completely or not at all."""
 FILE_BYTES_MAX = 64 << 20
@@ -101,10 +98,10 @@ class Disk(Protocol):
         `size` then counts; `truncate` and `close` cut them off.
         """
 
-    async def offload(self, call: Callable[..., T], *args: Any) -> T:
+    async def offload[T](self, call: Callable[..., T], *args: Any) -> T:
         """Run a blocking call off the event loop."""
 
-    async def sync_soon(self, call: Callable[..., T], *args: Any) -> T:
+    async def sync_soon[T](self, call: Callable[..., T], *args: Any) -> T:
         """Like `offload`, for a short write with its sync. If the disk has lately been quick, the call runs at once.
 
         Handing a call of 0.2 ms to a thread and back costs as much again, and far more on a busy machine.
@@ -114,7 +111,7 @@ class Disk(Protocol):
     def quick(self) -> bool:
         """Whether the disk is quick enough for `sync_soon` to run its call at once. Then `sync_now` may be used."""
 
-    def sync_now(self, call: Callable[..., T], *args: Any) -> T:
+    def sync_now[T](self, call: Callable[..., T], *args: Any) -> T:
         """Run a short write with its sync at once, without a thread. Use it only while the disk is `quick`."""
 
     @property
@@ -354,12 +351,12 @@ class RealDisk:
     def _open(self, path: Path, preallocate: int, mode: int) -> RealAppendFile:
         return RealAppendFile(path, preallocate, mode)
 
-    async def offload(self, call: Callable[..., T], *args: Any) -> T:
+    async def offload[T](self, call: Callable[..., T], *args: Any) -> T:
         if self._threads is None:  # made late: a thread does not survive the launcher's fork
             self._threads = ThreadPoolExecutor(max_workers=4, thread_name_prefix='disk')
         return await asyncio.get_running_loop().run_in_executor(self._threads, call, *args)
 
-    async def sync_soon(self, call: Callable[..., T], *args: Any) -> T:
+    async def sync_soon[T](self, call: Callable[..., T], *args: Any) -> T:
         if self.quick:
             return self.sync_now(call, *args)
         return await self.offload(self.sync_now, call, *args)
@@ -368,7 +365,7 @@ class RealDisk:
     def quick(self) -> bool:
         return self._doubt <= SLOW_CALLS
 
-    def sync_now(self, call: Callable[..., T], *args: Any) -> T:
+    def sync_now[T](self, call: Callable[..., T], *args: Any) -> T:
         waited = run_queue_s()
         began = time.perf_counter()
         try:

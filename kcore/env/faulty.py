@@ -4,8 +4,6 @@ No fault loses or changes a byte. What is sent over a cut wire waits until it is
 The faults of a connection are applied at the end that has dialled it, in both directions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import ssl

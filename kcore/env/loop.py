@@ -1,18 +1,13 @@
 """The event loop of real processes: uvloop, kept from closing a descriptor twice."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Coroutine
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 import uvloop
 
-P = ParamSpec('P')
-T = TypeVar('T')
 
-
-def _handing_over(connect: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+def _handing_over[**P, T](connect: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
     """Wrap a method that connects, so that its argument `sock` no longer owns its descriptor afterwards."""
 
     async def connect_and_detach(*args: P.args, **options: P.kwargs) -> T:

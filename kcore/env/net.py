@@ -72,7 +72,7 @@ async def _listening_sockets(host: str, port: int, *, shared: bool = False) -> l
         found = socket.getaddrinfo(host or None, port, type=socket.SOCK_STREAM, flags=flags | socket.AI_NUMERICHOST)
     except socket.gaierror:  # only a name needs a thread
         found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=flags)
-    sockets = []
+    sockets: list[socket.socket] = []
     with contextlib.ExitStack() as on_error:
         for family, _, _, _, address in dict.fromkeys(found):
             try:

@@ -1,7 +1,5 @@
 """The processes of an `Env`: its children, and how the kernel schedules its own threads."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -6,8 +6,6 @@ descriptor in an epoll instance of ours, on which no error can occur, and the lo
 on both loops. Source: uvloop's handles/poll.pyx, `UVPoll._fatal_error`; libuv's unix/poll.c, `uv__poll_io`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import select

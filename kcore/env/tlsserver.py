@@ -5,8 +5,6 @@ OpenSSL releases the GIL for them, so a thread does them in parallel. A thread o
 arrived; it never waits for a client. Records of an established connection are encrypted on the loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """A plain client of one member: it encodes and decodes, and neither retries nor reconnects."""
 
-from __future__ import annotations
-
 import ssl
 from typing import Any
 

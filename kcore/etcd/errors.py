@@ -3,8 +3,6 @@
 Source: etcd's api/v3rpc/rpctypes/error.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

@@ -4,8 +4,6 @@ The library's `json_format` takes several times as long, and decodes bad base64 
 Source: the answers of etcd 3.5, whose gateway uses Go's `jsonpb` with the original names of the fields.
 """
 
-from __future__ import annotations
-
 import binascii
 import re
 from collections.abc import Iterator

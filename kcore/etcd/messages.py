@@ -4,8 +4,6 @@ They are built from `schema` in a pool of their own, so they need no generated c
 do not collide with those of another etcd client in the process.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory

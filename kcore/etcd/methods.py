@@ -1,7 +1,5 @@
 """The methods of etcd 3.5. Source: etcd's rpc.proto, v3lock.proto and v3election.proto."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from kcore.etcd.messages import CLASSES

@@ -1,11 +1,9 @@
 """What the owner of a cluster has chosen: the release, the feature gates and the APIs. It is kept in the store."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, fields, replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from kcore.env import Disk
 from kcore.features.gates import DEFAULT, Gates, gates_of, minor_of, refuse_removed
@@ -86,10 +84,9 @@ class ReleaseChoice:
 
 INHERITED_RELEASE = ReleaseChoice(f'1.{OLDEST_RELEASE}', is_inherited=True)
 """The release that is assumed for a cluster whose store has objects but no recorded `ReleaseChoice`."""
-Record = TypeVar('Record', ReleaseChoice, RequestedChoice)
 
 
-def parse(form: type[Record], given: Mapping[str, Any]) -> Record:
+def parse[Record: (ReleaseChoice, RequestedChoice)](form: type[Record], given: Mapping[str, Any]) -> Record:
     """Parse a current or requested choice from JSON. Keys that a later Kubeling adds are ignored. Raises ValueError."""
     values = {field.name: given[field.name] for field in fields(form) if given.get(field.name) is not None}
     for name, value in values.items():
@@ -100,11 +97,11 @@ def parse(form: type[Record], given: Mapping[str, Any]) -> Record:
     return form(**values)
 
 
-def load(disk: Disk, path: Path, form: type[Record]) -> Record | None:
+def load[Record: (ReleaseChoice, RequestedChoice)](disk: Disk, path: Path, form: type[Record]) -> Record | None:
     """Read a current or requested choice from a file; None if it is missing or damaged. The store is authoritative."""
     try:
         return parse(form, read_state(disk, path))
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return None
 
 

@@ -3,8 +3,6 @@
 Source: component-helpers/nodedeclaredfeatures/features. Each feature has the name of its gate.
 """
 
-from __future__ import annotations
-
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.restarts import can_restart_all

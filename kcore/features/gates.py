@@ -1,7 +1,5 @@
 """The gates of one cluster: the defaults of its release, changed by `--feature-gates`."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterable

@@ -3,8 +3,6 @@
 Source: test/compatibility_lifecycle/reference/versioned_feature_list.yaml of each release, and its change log.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kcore.features import ungated

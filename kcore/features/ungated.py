@@ -4,8 +4,6 @@ The value of each constant is its sentence in the manual. The module imports not
 release can load it.
 """
 
-from __future__ import annotations
-
 RELEASES_OF: dict[str, tuple[int | None, int | None]] = {}
 """For each change: the first release that has it, and the first that has it no more. None: there is none yet."""
 

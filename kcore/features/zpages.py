@@ -1,7 +1,5 @@
 """What a component shows at `/statusz` and `/flagz`. Source: apiserver pkg/server/{statusz,flagz}."""
 
-from __future__ import annotations
-
 import platform
 from collections.abc import Iterable, Mapping
 from datetime import datetime

@@ -6,8 +6,6 @@ The level comes from a klog header. Otherwise it comes from a field `level`, `le
 hold one of pino's numbers, and last from a word near the start of the line.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Mapping, Sequence
@@ -102,7 +100,7 @@ def json(line: bytes, paths: Mapping[str, Sequence[str | int]] | None = None) ->
         document = orjson.loads(line)
         if isinstance(document, dict):
             return {name: _at(document, path) for name, path in paths.items()} if paths else _flat(document, '')
-    except (orjson.JSONDecodeError, orjson.JSONEncodeError):
+    except orjson.JSONDecodeError, orjson.JSONEncodeError:
         pass  # reported as a label
     return {ERROR: 'JSONParserErr'}
 
@@ -123,7 +121,7 @@ def _at(value: Any, path: Sequence[str | int]) -> str:
     try:
         for step in path:
             value = value[step]
-    except (LookupError, TypeError):
+    except LookupError, TypeError:
         return ''
     return '' if value is None else _text(value)
 

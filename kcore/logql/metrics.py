@@ -1,7 +1,5 @@
 """A metric query. Nodes count the lines of each `Range`; the API server adds the counts and evaluates the rest."""
 
-from __future__ import annotations
-
 import math
 import operator
 from collections import defaultdict

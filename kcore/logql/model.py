@@ -1,7 +1,5 @@
 """Terms that the log store, the API server and `kctl` share."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Parses the text of a query into a `LogQuery` or a `Metric`, by recursive descent."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Callable

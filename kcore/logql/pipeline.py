@@ -1,7 +1,5 @@
 """A log query: a stream selector, and the stages that each line passes."""
 
-from __future__ import annotations
-
 import operator
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence

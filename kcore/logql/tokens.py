@@ -1,15 +1,11 @@
 """Splits a query into tokens, and reports errors with their position."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from kcore.logql.model import QueryError
 from kcore.regexes import Budget
-
-T = TypeVar('T')
 
 QUERY_CHARS_MAX = 16_384
 """The length limit of a query. A query beyond it, or beyond one of the limits below, gets 400."""
@@ -88,13 +84,13 @@ class Tokens:
             raise QueryError(f'error parsing regexp: {e}') from None
         return pattern
 
-    def separated(self, item: Callable[[], T], *separators: str) -> list[T]:
+    def separated[T](self, item: Callable[[], T], *separators: str) -> list[T]:
         items = [item()]
         while self.accept(*separators):
             items.append(item())
         return items
 
-    def enclosed(self, opening: str, item: Callable[[], T], closing: str) -> list[T]:
+    def enclosed[T](self, opening: str, item: Callable[[], T], closing: str) -> list[T]:
         """Consume a comma-separated list of items between `opening` and `closing`."""
         self.expect(opening)
         items = [] if self.peek() == closing else self.separated(item, ',')

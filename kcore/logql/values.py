@@ -1,7 +1,5 @@
 """The literals of LogQL: durations, sizes and regular expressions."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from typing import Any

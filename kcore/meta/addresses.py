@@ -1,7 +1,5 @@
 """The addresses of Services, pods and nodes. Each list has one for each IP family, the primary one first."""
 
-from __future__ import annotations
-
 from kcore.ip import IPV4, IPV6, Family, canonical_address, family_of, of_family
 from kcore.meta.objects import Obj, spec_of, status_of
 

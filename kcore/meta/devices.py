@@ -3,8 +3,6 @@
 Source: k8s.io/api/resource/v1, k8s.io/dynamic-resource-allocation/resourceclaim.
 """
 
-from __future__ import annotations
-
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, controller_of, get_path, name_of, spec_of, status_of, uid_of
 

@@ -1,7 +1,5 @@
 """Reads the discovery documents, in which an API server lists its groups, versions and resources."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Equality of decoded JSON. Python's `==` is too weak for it: it takes `true` for 1 and `false` for 0."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson
@@ -17,7 +15,7 @@ def equal(a: Any, b: Any) -> bool:
 
 def _same_booleans(a: Any, b: Any) -> bool:
     if isinstance(a, dict):
-        return all(map(_same_booleans, a.values(), map(b.get, a)))
+        return all(map(_same_booleans, a.values(), map(b.get, a), strict=False))
     if isinstance(a, list):
-        return all(map(_same_booleans, a, b))
+        return all(map(_same_booleans, a, b, strict=False))
     return isinstance(a, bool) == isinstance(b, bool)

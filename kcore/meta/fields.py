@@ -8,8 +8,6 @@ the other versions (`kapi.registry.versions`), and a version without them is tak
 Source: sigs.k8s.io/structured-merge-diff merge/update.go, apimachinery/pkg/util/managedfields/internal/.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

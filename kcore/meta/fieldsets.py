@@ -5,8 +5,6 @@ keyed list, `v:"x"` a member of a set. Objects and lists that the schema calls a
 have list items that share a key. Source: sigs.k8s.io/structured-merge-diff fieldpath/, typed/{tofieldset,compare}.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Group, version, kind, resource: how Kubernetes names a type, and the built-in ones that components ask for."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from kcore.meta import names

@@ -5,8 +5,6 @@ r"""Paths in Kubernetes' dialect of JSONPath, as the columns of a CRD and kubect
 `$` and `@` both mean the value at which the path starts. Source: client-go util/jsonpath (parser.go, jsonpath.go).
 """
 
-from __future__ import annotations
-
 import math
 import operator
 import re

@@ -3,8 +3,6 @@
 Source: apimachinery/pkg/util/managedfields/internal/{lastappliedmanager,lastappliedupdater}.go.
 """
 
-from __future__ import annotations
-
 import orjson
 
 from kcore.meta.fieldsets import Tree, changes, describe, subtract
@@ -38,5 +36,5 @@ def untouched(live: Obj, schema: Node) -> Tree:
             return None
         changed, removed = changes(last, live, schema)
         return subtract(subtract(describe(last, schema) or None, changed), removed)
-    except (orjson.JSONDecodeError, orjson.JSONEncodeError, RecursionError):
+    except orjson.JSONDecodeError, orjson.JSONEncodeError, RecursionError:
         return None

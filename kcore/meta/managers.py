@@ -3,8 +3,6 @@
 Source: apimachinery/pkg/util/managedfields/internal/managedfields.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import lru_cache

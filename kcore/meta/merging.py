@@ -3,8 +3,6 @@
 Source: sigs.k8s.io/structured-merge-diff typed/{merge,remove}.go.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 from typing import Any

@@ -4,8 +4,6 @@ Each check returns a tuple of complaints, empty when the value is fine, because 
 a 422 lists them all. Source of rules and texts: apimachinery/pkg/util/validation/validation.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from functools import wraps

@@ -3,9 +3,7 @@
 Conditions and owner references appear on most kinds with the same shape; these are the only places that know it.
 """
 
-from __future__ import annotations
-
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Any
 
@@ -72,8 +70,8 @@ def deleting(obj: AnyObj) -> bool:
 
 def controller_of(obj: AnyObj) -> dict[str, Any] | None:
     """The one owner reference with `controller: true`."""
-    ref: Obj
-    for ref in meta(obj).get('ownerReferences') or ():
+    refs: Iterable[Obj] = meta(obj).get('ownerReferences') or ()
+    for ref in refs:
         if ref.get('controller'):
             return ref
     return None
@@ -103,8 +101,8 @@ def get_path(obj: AnyObj, path: str) -> Any:
 
 def get_condition(obj: AnyObj, kind: str) -> dict[str, Any] | None:
     """The entry of `status.conditions` whose type is `kind`."""
-    condition: Obj
-    for condition in status_of(obj).get('conditions') or ():
+    conditions: Iterable[Obj] = status_of(obj).get('conditions') or ()
+    for condition in conditions:
         if condition.get('type') == kind:
             return condition
     return None

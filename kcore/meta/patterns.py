@@ -4,8 +4,6 @@ The engine is RE2, whose syntax and semantics Go's package has; only the words o
 Source: Go regexp/syntax (ErrorCode).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

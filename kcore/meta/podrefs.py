@@ -3,8 +3,6 @@
 Source: pkg/api/v1/pod/util.go (VisitPodSecretNames, VisitPodConfigmapNames).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kcore.meta.objects import Obj

@@ -6,16 +6,13 @@ comes on top. The arithmetic does not care what an amount is: callers count in i
 Source: component-helpers/resource/helpers.go; KEP-753 (sidecars), KEP-688 (overhead), KEP-2837 (pod-level resources).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from decimal import Decimal
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from kcore.meta import quantity
 from kcore.meta.objects import Obj
 
-N = TypeVar('N', int, Decimal)
 Side = Literal['requests', 'limits']
 
 
@@ -35,7 +32,7 @@ def exactly(quantities: Mapping[str, Any] | None) -> dict[str, Decimal]:
     return {k: quantity.parse(q) for k, q in (quantities or {}).items()}
 
 
-def pod_total(
+def pod_total[N: (int, Decimal)](
     spec: Obj,
     side: Side,
     amounts: Callable[[Mapping[str, Any] | None], dict[str, N]],
@@ -50,7 +47,7 @@ def pod_total(
     return total
 
 
-def _at_once(spec: Obj, of: Callable[[Obj], dict[str, N]]) -> dict[str, N]:
+def _at_once[N: (int, Decimal)](spec: Obj, of: Callable[[Obj], dict[str, N]]) -> dict[str, N]:
     total: dict[str, N] = {}
     for container in spec.get('containers') or ():
         _add(total, of(container))
@@ -69,12 +66,12 @@ def _at_once(spec: Obj, of: Callable[[Obj], dict[str, N]]) -> dict[str, N]:
     return total
 
 
-def _add(into: dict[str, N], more: Mapping[str, N]) -> None:
+def _add[N: (int, Decimal)](into: dict[str, N], more: Mapping[str, N]) -> None:
     for name, amount in more.items():
         into[name] = into[name] + amount if name in into else amount
 
 
-def _raise_to(into: dict[str, N], floor: Mapping[str, N]) -> None:
+def _raise_to[N: (int, Decimal)](into: dict[str, N], floor: Mapping[str, N]) -> None:
     for name, amount in floor.items():
         if name not in into or amount > into[name]:
             into[name] = amount

@@ -5,8 +5,6 @@ A quantity is an exact decimal with a *format* (binary SI, decimal SI or exponen
 ends at 2⁶³-1, as does the text of a binary quantity. Source: apimachinery/pkg/api/resource/quantity.go.
 """
 
-from __future__ import annotations
-
 import re
 from decimal import ROUND_UP, Context, Decimal
 from functools import lru_cache

@@ -3,8 +3,6 @@
 A resource is named as quotas name it: `pods`, `jobs.batch`. Source: pkg/quota/v1/evaluator/core.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from decimal import Decimal
 from typing import Any
@@ -167,7 +165,7 @@ def pending_of(quota: Obj) -> list[list[Any]]:
     try:
         found = orjson.loads(text)
         return [p for p in found if isinstance(p, list) and [*map(type, p)] == [str, int, float, dict]]
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return []
 
 

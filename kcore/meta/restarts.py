@@ -1,7 +1,5 @@
 """Whether a container is restarted: by its rules, its own policy, or its pod's. Source: pkg/api/v1/pod/util.go."""
 
-from __future__ import annotations
-
 from kcore.meta.objects import Obj
 
 RESTART_ALL = 'RestartAllContainers'

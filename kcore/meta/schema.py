@@ -4,8 +4,6 @@ One representation serves decoding, strategic merge, server-side apply and OpenA
 generated data in `kapi.schemas`, a CustomResourceDefinition from its own structural schema.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any, Literal
 

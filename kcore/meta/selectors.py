@@ -4,8 +4,6 @@ A requirement that is negative (`!=`, `notin`, `!key`) also matches objects with
 by "and". Sources: apimachinery/pkg/labels/selector.go, pkg/fields/selector.go (grammar and error texts).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Pure. All objects that share parts are read-only.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

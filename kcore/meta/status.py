@@ -1,7 +1,5 @@
 """Reasons and codes of the Kubernetes `Status` object, as data. Source: apimachinery/pkg/apis/meta/v1/types.go."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 

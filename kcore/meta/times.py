@@ -4,8 +4,6 @@
 number). Ages follow apimachinery/pkg/util/duration/duration.go: precise while young, coarse when old.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Whether a toleration covers a taint, both as the API has them. Source: component-helpers/scheduling/corev1."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kcore.meta.objects import Obj, spec_of

@@ -4,8 +4,6 @@ Texts and paths are upstream's, which people search for: `.spec.foo: field not d
 Source: sigs.k8s.io/structured-merge-diff typed/{validate,helpers}.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@
 follows `Retry-After`. Source: client-go rest/request.go and rest/with_retry.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import re

@@ -1,7 +1,5 @@
 """Request deadlines: one timer for all requests, because nearly none of them ever comes due."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from contextvars import Context

@@ -4,8 +4,6 @@ The pool of a session opens the TCP connection, and closes it with the session. 
 would keep the bytes that a server sends directly after it. The errors are those of any request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 

@@ -3,8 +3,6 @@
 Source: cli-runtime pkg/resource/visitor.go, httpgetWithRetries.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager

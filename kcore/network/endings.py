@@ -8,8 +8,6 @@ The transports of asyncio and uvloop lose data there, or misreport it:
 - Closing a socket with unread input resets the connection, and the kernel drops what it has not sent yet.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """A request and its response, as `http1` and `http2` both present them to a server."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

@@ -13,7 +13,7 @@ import re
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
@@ -56,7 +56,6 @@ VERBATIM_OPTIONS: Mapping[str, Any] = {
 _HEAD_END = re.compile(rb'(?:\A|\n)\r?\n')
 """An empty line, which may have begun in the data before."""
 
-T = TypeVar('T')
 ProxyFor = Callable[[URL], Awaitable[str]]
 
 
@@ -103,7 +102,7 @@ def session(
     )
 
 
-async def _with_proxy(
+async def _with_proxy[T](
     proxy_for: ProxyFor, request: aiohttp.ClientRequest, send: Callable[[aiohttp.ClientRequest], Awaitable[T]]
 ) -> T:
     proxy = await proxy_for(request.url)
@@ -283,7 +282,7 @@ class _Handler(ResponseHandler):
             self.data_received(b'')  # the first call may have met an earlier pause
 
 
-async def verified_as_go(
+async def verified_as_go[T](
     clock: Clock, request: aiohttp.ClientRequest, send: Callable[[aiohttp.ClientRequest], Awaitable[T]]
 ) -> T:
     """Connects again when OpenSSL mistook a valid certificate for a self-signed one. Nothing was sent by then."""

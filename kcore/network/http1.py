@@ -4,8 +4,6 @@
 heartbeat, and it has no such interface.
 """
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections import deque

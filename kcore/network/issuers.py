@@ -1,15 +1,10 @@
 """Checks one link of a certificate chain, for the case in which OpenSSL does not (see `trust.SelfIssued`)."""
 
-from __future__ import annotations
-
 from datetime import datetime
-from typing import TypeVar
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.x509.oid import ExtendedKeyUsageOID
-
-E = TypeVar('E', bound=x509.ExtensionType)
 
 
 def signed_leaf(leaf_pem: str, authority_der: bytes, now: datetime) -> bool:
@@ -25,7 +20,7 @@ def signed_leaf(leaf_pem: str, authority_der: bytes, now: datetime) -> bool:
             and _extension(authority, x509.NameConstraints) is None
             and not _may_sign(leaf)
         )
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm, x509.DuplicateExtension):
+    except ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm, x509.DuplicateExtension:
         return False
 
 
@@ -37,5 +32,5 @@ def _may_sign(certificate: x509.Certificate) -> bool:
     return certificate.version is x509.Version.v1 or (usage is not None and usage.key_cert_sign)
 
 
-def _extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
+def _extension[E: x509.ExtensionType](certificate: x509.Certificate, kind: type[E]) -> E | None:
     return next((e.value for e in certificate.extensions if isinstance(e.value, kind)), None)

@@ -1,7 +1,5 @@
 """PEM blocks of any type, read as Go's encoding/pem does: other text and broken blocks are skipped."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterable, Iterator
 from itertools import dropwhile

@@ -1,7 +1,5 @@
 """Files for PEM texts, because Python's `ssl` loads private keys and revocation lists only from a path."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterable, Iterator

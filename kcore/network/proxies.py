@@ -3,8 +3,6 @@
 Source: golang.org/x/net/http/httpproxy.
 """
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from urllib.parse import urlsplit

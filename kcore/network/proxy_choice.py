@@ -4,8 +4,6 @@ Go's rules exempt only `localhost`, loopback addresses and NO_PROXY, which the i
 cluster's addresses. We have no such installer, so a host that leads to this machine or into the cluster is exempt too.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

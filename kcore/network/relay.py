@@ -3,8 +3,6 @@
 What was received is delivered before the end of a connection is passed on.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import cast

@@ -4,8 +4,6 @@ aiohttp limits only the size of each header and their number, by default to 128.
 headers, but a higher number alone would let one client fill gigabytes. Source: Go net/http, DefaultMaxHeaderBytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, cast
 

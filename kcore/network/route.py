@@ -5,8 +5,6 @@ the body from a task of its own. That was a tenth of the controller manager's CP
 It needs the internals of aiohttp, which still opens and keeps the connections, and parses the answers.
 """
 
-from __future__ import annotations
-
 import asyncio
 import io
 import ssl

@@ -4,8 +4,6 @@ aiohttp has no public way to make a request object. So the classes here have tho
 that our handlers use. A handler takes an `HttpRequest`, and the type checker then allows only what both kinds have.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from email.utils import formatdate

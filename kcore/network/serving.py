@@ -1,7 +1,5 @@
 """Serves an aiohttp application on a listener from `Env.net`."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, closing

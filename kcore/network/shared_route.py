@@ -4,8 +4,6 @@ With HTTP/1.1 each of them would keep a connection. The controller manager has a
 handshakes would be a quarter of a cluster's start.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping, Sequence
 from typing import cast

@@ -1,7 +1,5 @@
 """A response that a handler writes piece by piece, on either protocol."""
 
-from __future__ import annotations
-
 from aiohttp import web
 from aiohttp.abc import AbstractStreamWriter
 

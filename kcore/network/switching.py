@@ -5,8 +5,6 @@ Both give a `DuplexStream`: reading stops while received data are unread, writin
 read. Source: RFC 9110 §7.8; apimachinery pkg/util/proxy/upgradeaware.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -5,8 +5,6 @@ What this Python trusts stays trusted: on a Mac there is nothing else to read.
 Source: Go crypto/x509 (root_linux.go, root_unix.go).
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -7,8 +7,6 @@ Session tickets are off: a resumed session would skip verification against the c
 While only half of a key pair has been replaced, the old pair stays in use.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 Source: Go crypto/x509 (verify.go); python/cpython#107361.
 """
 
-from __future__ import annotations
-
 import ssl
 from datetime import datetime
 

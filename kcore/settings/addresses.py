@@ -1,7 +1,5 @@
 """The types of the settings that are network addresses."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from kcore.ip import ip_address, ip_range

@@ -1,20 +1,17 @@
 """Reads settings from a command line, and explains each mistake by its flag."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json
 import re
 import sys
 from collections.abc import Mapping, Sequence
-from typing import Any, Protocol, TypeVar, get_origin
+from typing import Any, Protocol, get_origin
 
 from pydantic_core import ValidationError
 
 from kcore.mistakes import mistakes
 
-C = TypeVar('C')
 _SURROGATE = re.compile(r'[\ud800-\udfff]')
 
 
@@ -28,7 +25,7 @@ class Declared(Protocol):
     def description(self) -> str | None: ...
 
 
-def load(kind: type[C], fields: Mapping[str, Declared], argv: Sequence[str] | None, prog: str) -> C:
+def load[C](kind: type[C], fields: Mapping[str, Declared], argv: Sequence[str] | None, prog: str) -> C:
     """Make settings of this class from flags. On a mistake, print one line that names the flag and exit with code 2."""
     parser = argparse.ArgumentParser(prog=prog, description=(kind.__doc__ or '').splitlines()[0], allow_abbrev=False)
     for name, field in fields.items():

@@ -1,13 +1,11 @@
 """The base class of settings. Its members have the names of those of pydantic's models. See `kcore.validation`."""
 
-from __future__ import annotations
-
 import copy
 import inspect
 import os
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
-from typing import Annotated, Any, ClassVar, NamedTuple, Self, TypedDict, TypeVar, Unpack, get_args, get_origin
+from typing import Annotated, Any, ClassVar, NamedTuple, Self, TypedDict, Unpack, get_args, get_origin
 
 from pydantic_core import (
     InitErrorDetails,
@@ -20,8 +18,6 @@ from pydantic_core import (
 from kcore.log import Level
 from kcore.settings import flags
 from kcore.validation import Bounds, schema_of
-
-C = TypeVar('C', bound='Config')
 
 
 class Setting(NamedTuple):
@@ -57,7 +53,7 @@ def Field(default: object = ..., *, description: str, **bounds: Unpack[Bounds]) 
     return Setting(default, description, bounds)
 
 
-def relation(method: Callable[[C], None]) -> Callable[[C], None]:
+def relation[C: 'Config'](method: Callable[[C], None]) -> Callable[[C], None]:
     """Mark a method that checks several settings together, once each is valid. It raises ValueError."""
     vars(method)['is_relation'] = True
     return method

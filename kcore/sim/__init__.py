@@ -10,14 +10,12 @@ test or a fault script decides when they strike; how they strike (which bytes te
     world.run(main(a.env, b.env))
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Coroutine
 from contextvars import copy_context
 from dataclasses import dataclass
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from kcore import tasks
 from kcore.env import Env
@@ -28,8 +26,6 @@ from kcore.env.simulated.net import Switch
 
 __all__ = ['Deadlock', 'Host', 'SimClock', 'SimDisk', 'SimLoop', 'Switch', 'World', 'sim_env']
 
-T = TypeVar('T')
-
 
 @dataclass(frozen=True, slots=True)
 class Host:
@@ -39,7 +35,7 @@ class Host:
     env: Env
     disk: SimDisk
 
-    def start(self, coro: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def start[T](self, coro: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run `coro` as this host's process: all it starts stands still while the host is paused."""
         context = copy_context()
         context.run(CURRENT_HOST.set, self.name)
@@ -75,7 +71,7 @@ class World:
             self.hosts[name] = Host(name, Env(*parts), parts.disk)
         return self.hosts[name]
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         """Run to completion in virtual time. Raises what a callback raised; Deadlock when all wait for nothing."""
         loop = SimLoop(self.clock, self.rng)
         try:

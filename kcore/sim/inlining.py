@@ -6,8 +6,6 @@ Therefore such a subtask begins directly after the step that has started it, and
 end, as if the parent had awaited the coroutine itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Iterator

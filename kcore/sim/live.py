@@ -6,8 +6,6 @@ at real speed while a thread or a program works. Otherwise it jumps to the next 
 It replaces private methods of CPython's selector loop. tests/unit/kcore/test_live.py pins them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """What a loop in virtual time must wait for in real time: bytes on real sockets, threads, programs and debuggers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -12,8 +12,6 @@ A handler that raises OSError answers with that error. Stops are what makes trac
 the first call of `Steps` costs one more stop, and each further call two.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Final
 

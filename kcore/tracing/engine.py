@@ -1,16 +1,13 @@
 """The loop of a tracer: it follows threads through their calls, forks, execs and signals. Source: ptrace(2)."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
-from typing import Generic
 
 from kcore.tracing import tracee
-from kcore.tracing.stops import CallStops, T
+from kcore.tracing.stops import CallStops
 from kcore.tracing.system import awake_threads, status_field
-from kcore.tracing.thread import InjectedSequence
+from kcore.tracing.thread import InjectedSequence, Thread
 
 _STOPPED = 0x7F
 _AT_FILTER = tracee.PTRACE_EVENT_SECCOMP << 16 | signal.SIGTRAP << 8 | _STOPPED
@@ -22,7 +19,7 @@ waitpid(-1) always prefers the youngest thread. One that stops again and again w
 """
 
 
-class TracingEngine(Generic[T]):
+class TracingEngine[T: Thread]:
     """Follows some threads and all their descendants. A subclass gives their events a meaning, in the `on_` methods."""
 
     def __init__(self, stops: CallStops[T], threads: dict[int, T]) -> None:

@@ -3,8 +3,6 @@
 Source: elf(5), getauxval(3); the System V ABI for the stack at a program's entry.
 """
 
-from __future__ import annotations
-
 import errno
 import operator
 import struct

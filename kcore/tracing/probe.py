@@ -1,7 +1,5 @@
 """Finds out whether this machine lets a process trace another one through a seccomp filter."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -4,8 +4,6 @@ A tracer spends most of its time here, so all buffers are made once and the C fu
 Source: ptrace(2); syscall(2) for the registers of each architecture.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import operator

@@ -1,7 +1,5 @@
 """Builds seccomp filters as classic BPF, and installs them. Source: seccomp(2)."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import struct

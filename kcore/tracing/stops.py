@@ -8,13 +8,10 @@ To inject a call, the thread is sent from the exit of one call to an instruction
 Source: ptrace(2), "Syscall-stops" and "PTRACE_EVENT_SECCOMP stops".
 """
 
-from __future__ import annotations
-
 import errno
 import struct
 from collections.abc import Callable, Mapping
 from types import GeneratorType
-from typing import Generic, TypeVar
 
 from kcore.tracing.answers import PROCEED, RESTART_CODES, Answer, PrecededCall, Result, Step, Steps, WithPath
 from kcore.tracing.executables import machine_code
@@ -34,8 +31,7 @@ from kcore.tracing.syscalls import SYSCALL_NUMBERS
 from kcore.tracing.thread import InjectedSequence, Thread
 from kcore.tracing.tracee import PTRACE_CONT
 
-T = TypeVar('T', bound=Thread)
-HandlerTable = Mapping[int, tuple[str, Callable[[T], Answer]]]
+type HandlerTable[T: Thread] = Mapping[int, tuple[str, Callable[[T], Answer]]]
 """The name and the handler of each call, by its number."""
 
 X86_RESTORE = """
@@ -84,7 +80,7 @@ _UNKNOWN = ('', lambda _: -errno.ENOSYS)
 """For a call that a filter of the program itself has stopped. The kernel answers so if there is no tracer."""
 
 
-class CallStops(Generic[T]):
+class CallStops[T: Thread]:
     """Handles the stops of threads at calls. All methods raise ProcessLookupError if the thread has been killed."""
 
     def __init__(self, table: HandlerTable[T], *, free_call: int = 0, restoring: range = range(0)) -> None:

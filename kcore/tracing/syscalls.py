@@ -4,8 +4,6 @@ A call that the traced sandbox only serves needs no entry here: its row in that 
 Source: the kernel's asm/unistd_64.h (x86-64), asm-generic/unistd.h (aarch64) and linux/audit.h; a test compares them.
 """
 
-from __future__ import annotations
-
 import os
 
 TABLE: dict[str, tuple[int, int | None]] = {

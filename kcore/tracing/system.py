@@ -1,7 +1,5 @@
 """Constants of Linux, and the raw system calls that the tracer makes for a traced thread."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import functools
@@ -47,7 +45,7 @@ def status_field(pid: int, name: bytes, base: int = 10) -> int:
     try:
         with open(f'/proc/{pid}/status', 'rb', buffering=0) as file:
             rest = file.read().partition(b'\n' + name + b':')[2]
-    except (FileNotFoundError, ProcessLookupError, PermissionError):
+    except FileNotFoundError, ProcessLookupError, PermissionError:
         return -1
     return int(rest.split(maxsplit=1)[0], base) if rest else -1
 

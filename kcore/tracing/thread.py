@@ -1,7 +1,5 @@
 """A traced thread as the handler of a call sees it: the call's arguments, and the memory of the process."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable
@@ -124,7 +122,7 @@ class Thread(Tracee):
         fd = self.memory.fd
         try:
             return os.pread(fd if fd >= 0 else self.memory.open(self.tid), size, address)
-        except (OSError, OverflowError):
+        except OSError, OverflowError:
             raise failure(errno.EFAULT) from None
 
     def read(self, address: int, size: int) -> bytes:

@@ -1,7 +1,5 @@
 """The requests of ptrace that seize, stop and resume a thread, and the events that it reports. Source: ptrace(2)."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import signal

@@ -1,7 +1,5 @@
 """The reference of `kctl`, generated from the definitions of its commands."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """The table of what happens sooner than on Kubernetes, generated from `kcore/contracts/pace.py`."""
 
-from __future__ import annotations
-
 from kcore.contracts.pace import DELAYS
 
 

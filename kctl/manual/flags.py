@@ -1,7 +1,5 @@
 """The reference of the components' flags, generated from their settings."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Literal, get_args, get_origin

@@ -1,7 +1,5 @@
 """The reference of feature gates and other changes between releases, generated from `kcore/features/table.py`."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Finds the manual's pages and sections by name, and fills in their generated reference."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import cache

@@ -1,7 +1,5 @@
 """Turns a page of the manual into text for a terminal or a pipe."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from typing import ClassVar

@@ -1,7 +1,5 @@
 """The reference of the system calls of a traced container, generated from `knode/runtime/tracer/calls.py`."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from knode.runtime.door.traced_calls import FILES, PROCESSES, SOCKETS

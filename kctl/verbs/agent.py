@@ -1,7 +1,5 @@
 """`kctl agent`: make this machine a node of a running cluster, and be its agent in this terminal."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`kctl api-resources` and `kctl api-versions`: what the server serves."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

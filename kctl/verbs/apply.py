@@ -5,8 +5,6 @@ that both tools can be used on the same objects; `--server-side` leaves the work
 server.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from functools import reduce

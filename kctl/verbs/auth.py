@@ -1,7 +1,5 @@
 """`kctl auth can-i` and `kctl auth whoami`. Source: kubectl pkg/cmd/auth (cani.go, whoami.go), pkg/util/rbac."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import product
 from typing import Any

@@ -1,7 +1,5 @@
 """`kctl backup` and `kctl restore`."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 import sys

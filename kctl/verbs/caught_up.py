@@ -1,7 +1,5 @@
 """`kctl caught-up`: wait until the cluster's components have applied all writes."""
 
-from __future__ import annotations
-
 import click
 
 from kclient.blocking.errors import CommandError, Refused

@@ -1,7 +1,5 @@
 """`kctl cluster …`: a cluster of processes on this machine."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """`kctl cluster list | down | delete`: list, stop and delete the clusters of this machine."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

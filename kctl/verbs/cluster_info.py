@@ -1,7 +1,5 @@
 """`kctl cluster-info`: where the API server is."""
 
-from __future__ import annotations
-
 import click
 
 from kctl.verbs.lib.session import Session, Verb, say, with_session

@@ -1,7 +1,5 @@
 """`kctl cluster run -- COMMAND`: a cluster for the time of one command."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """`kctl completion bash | zsh | fish`: the lines that make the shell complete verbs, options, kinds and names."""
 
-from __future__ import annotations
-
 import click
 from click.shell_completion import get_completion_class
 

@@ -1,7 +1,5 @@
 """`kctl cordon` and `kctl uncordon`: whether a node takes new pods."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """`kctl dashboard`: open the dashboard in a browser, signed in as the kubeconfig's user."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import webbrowser

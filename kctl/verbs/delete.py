@@ -1,7 +1,5 @@
 """`kctl delete`: by name, by selector, by manifest; waits until the objects are gone."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from typing import Any

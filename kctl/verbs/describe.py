@@ -1,7 +1,5 @@
 """`kctl describe`: everything worth knowing about an object, with its events."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """`kctl diff`: what `apply` would change, or what has changed in a namespace."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

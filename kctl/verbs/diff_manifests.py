@@ -3,8 +3,6 @@
 Source: kubectl pkg/cmd/diff/diff.go.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """`kctl docker`: the tree of Docker's commands, and those that describe the engine and its builder."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from importlib import import_module
 from typing import Any

@@ -1,7 +1,5 @@
 """Docker's verbs for containers and networks, on registries and on the nodes of kind clusters."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress

@@ -1,7 +1,5 @@
 """Docker's verbs for local images whose names `kctl image` has for the images on nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """`kctl edit`: change objects in an editor. Source: kubectl pkg/cmd/util/editor."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """`kctl envtest`: the variables that make a Go project's envtest suites run on Kubeling."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from pathlib import Path

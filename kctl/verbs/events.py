@@ -3,8 +3,6 @@
 Source: kubectl pkg/cmd/events.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """`kctl exec POD -- COMMAND`: run a program in a container. The exit code is the program's."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

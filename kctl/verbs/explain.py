@@ -3,8 +3,6 @@
 The layout is that of kubectl's format `plaintext`. Source: kubectl pkg/explain.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 Source: kubectl pkg/cmd/expose/expose.go, pkg/polymorphichelpers (MapBasedSelectorForObject, PortsForObject).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`kctl federation join | leave | status`. The current context is the hub."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -1,7 +1,5 @@
 """`kctl get`: lists and objects, as the server's Table or in another format; -w follows."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Iterator, Sequence

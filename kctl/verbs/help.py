@@ -1,7 +1,5 @@
 """`kctl help`: the usage of a command, or a page of the manual."""
 
-from __future__ import annotations
-
 import difflib
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """`kctl history`: the past changes of one object."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import click

@@ -1,7 +1,5 @@
 """`kctl image load | ls | pull | rm`: the images on a cluster's nodes. The server is `knode.images.handlers`."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """`kctl image build` and `kctl image prune`. The builder is `kubeling.build`. The flags are Docker's."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Where the image of `kctl image build` goes: to files, to registries and to the nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Runs the builder beside a cluster in a container, where this machine is not Linux."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,14 +1,11 @@
 """The verbs for local images that `kctl image` and `kctl docker` share. The flags and the output are Docker's."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from functools import partial
-from typing import TypeVar
 
 import click
 
@@ -27,7 +24,6 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.files import read_input
 from kubeling.text import formats
 
-T = TypeVar('T')
 AS_DOCKER = 'kctl.docker'
 """Key of `click.Context.meta` that is present in the commands of `kctl docker`."""
 PLATFORM_VARIABLE = 'DOCKER_DEFAULT_PLATFORM'
@@ -61,7 +57,7 @@ def local_images(*, quiet: bool = False) -> AbstractContextManager[local.LocalIm
     return local.opened(Env.real(), Registries(configured=partial(configured_registries, session)), quiet=quiet)
 
 
-def for_each(names: Sequence[str], action: Callable[[str], T], *, missing_ok: bool = False) -> tuple[list[T], int]:
+def for_each[T](names: Sequence[str], action: Callable[[str], T], *, missing_ok: bool = False) -> tuple[list[T], int]:
     """Act on each name, also after a failure. Returns the results and the exit code."""
     results = []
     code = 0

@@ -1,7 +1,5 @@
 """Loads, pulls and removes images on the nodes of a cluster, for the commands of `kctl image` and `kctl kind`."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """`kctl kind …`: kind's commands, with its flags and output. Names and kubeconfigs go to standard output."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import platform
@@ -257,7 +255,7 @@ def create_cluster(name: str, source: str, image: str, wait: str, file: str, *, 
         layout = creation.create(data, planned, given, requested, env, progress=progress, retain=retain)
     try:
         _select(target, layout, env)
-    except (ClusterError, OSError):
+    except ClusterError, OSError:
         _warn_always(f'the cluster runs, but has no context yet; `kind export kubeconfig --name {name}` adds it')
         raise
     where = f' --kubeconfig {shlex.quote(file)}' if file else ''

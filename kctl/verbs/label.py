@@ -1,7 +1,5 @@
 """`kctl label` and `kctl annotate`: `key=value` sets, `key-` removes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`kctl logs`: of a pod, of a workload's pods, of all pods that a selector matches, or from the log store."""
 
-from __future__ import annotations
-
 import queue
 import re
 import sys

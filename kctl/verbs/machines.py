@@ -1,7 +1,5 @@
 """`kctl machines [remove]` and `upgrade`: operate a cluster of several machines."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

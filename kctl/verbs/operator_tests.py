@@ -1,7 +1,5 @@
 """`kctl test-operator`: find an operator's bugs by injecting faults."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """`kctl options`: the list of kubectl's global flags."""
 
-from __future__ import annotations
-
 import click
 
 from kctl.verbs.lib import overrides

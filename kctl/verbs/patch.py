@@ -1,7 +1,5 @@
 """`kctl patch`: change single fields."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

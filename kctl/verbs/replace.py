@@ -5,8 +5,6 @@ Source: kubectl pkg/cmd/replace, and cli-runtime pkg/resource/helper.go.
 Irreversible: `--force` deletes by name, once every manifest was read and its kind is served.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path

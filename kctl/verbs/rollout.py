@@ -1,7 +1,5 @@
 """`kctl rollout status | history | restart | undo | pause | resume`, of Deployments, StatefulSets and DaemonSets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

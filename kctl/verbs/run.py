@@ -1,7 +1,5 @@
 """`kctl run`: a single pod. Source: kubectl pkg/cmd/run/run.go."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`kctl scale`: the number of replicas, through the scale subresource."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """`kctl server`: run this machine as a server of a cluster of several machines."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

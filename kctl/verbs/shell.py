@@ -1,7 +1,5 @@
 """`kctl shell [-- COMMAND]`: run a program of this machine inside the network of a private cluster."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """`kctl store …`: where a cluster keeps its objects."""
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from pathlib import Path

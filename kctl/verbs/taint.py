@@ -3,8 +3,6 @@
 Source of the rules and texts: kubectl pkg/cmd/taint.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -3,8 +3,6 @@
 Source of columns and units: kubectl pkg/metricsutil/metrics_printer.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 An Ingress is served on two ports of localhost. A Service gets a load balancer beside it, which all agents serve.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from contextlib import closing, suppress

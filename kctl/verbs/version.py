@@ -1,7 +1,5 @@
 """`kctl version`: of this program, and of the server."""
 
-from __future__ import annotations
-
 import platform
 
 import click

@@ -1,7 +1,5 @@
 """`kctl volume`: list the data of claims and snapshots, save and restore them, and remove retained ones."""
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from pathlib import Path
 

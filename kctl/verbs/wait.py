@@ -1,7 +1,5 @@
 """`kctl wait --for=…`: until a condition, a field, a creation or a deletion."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """`kctl why`: the server's explanation of one object, or of all objects of a type that have a problem."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Any

@@ -3,8 +3,6 @@
 The proxy binds its addresses itself, which saves a hop. The agents' part is `knode.network.proxy.ingress`.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable, Iterable

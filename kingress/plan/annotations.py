@@ -4,12 +4,9 @@ Source: kubernetes/ingress-nginx, docs/user-guide/nginx-configuration/annotation
 An annotation that decides who reaches what fails closed: if it is invalid or unsupported, the Ingress answers 503.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import TypeVar
 
 from kcore.meta.objects import Obj, annotations_of, key_of, namespace_of
 from kingress.plan import guards, values
@@ -23,7 +20,6 @@ from kingress.routing.messages import Filter
 from kingress.routing.nginx import RESPONSE_FRAME_BYTES, RESPONSE_HEAD_BYTES, NginxCheck
 from kingress.routing.table import RuleLimits
 
-T = TypeVar('T')
 SOURCE_RANGES = {'denylist-source-range': False, 'whitelist-source-range': True, 'allowlist-source-range': True}
 """The annotations with client addresses, and whether these are the allowed ones."""
 CORS_METHODS = 'GET, PUT, POST, DELETE, PATCH, OPTIONS'
@@ -110,7 +106,7 @@ class Annotations:
         self.closes_hosts |= key.rpartition('/')[2].startswith(guards.OF_HOST)
         self._plan.close(self._ingress, 'InvalidAnnotation', f'{key}: {why}. All requests get 503')
 
-    def _read(self, name: str, parse: Callable[[str], T], default: T) -> T:
+    def _read[T](self, name: str, parse: Callable[[str], T], default: T) -> T:
         try:
             return parse(self._left.pop(name).strip()) if name in self._left else default
         except ValueError as e:
@@ -127,7 +123,7 @@ class Annotations:
             return self._read(name, values.flag, default)
         return bool(self._guard(name, values.flag))
 
-    def _guard(self, name: str, parse: Callable[[str], T]) -> T | None:
+    def _guard[T](self, name: str, parse: Callable[[str], T]) -> T | None:
         """Read an annotation that protects a backend. An invalid value makes the Ingress answer 503."""
         try:
             return parse(self._left.pop(name).strip()) if name in self._left else None

@@ -3,13 +3,11 @@
 Source: kubernetes/ingress-nginx, docs/user-guide/nginx-configuration/annotations.md. All errors are ValueErrors.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import SplitResult, urlsplit
 
 from kcore.meta.gvk import SECRETS
@@ -23,7 +21,6 @@ from kingress.routing.clients import NGINX_MODES, ClientCheck
 from kingress.routing.messages import METHODS, Verifier
 from kingress.routing.table import Backend, BackendProtocol, RoutingRule, RuleLimits, host_patterns
 
-T = TypeVar('T')
 HEADERS_MAX = 64
 COMPANIONS = {
     'auth-always-set-cookie': 'auth-url',
@@ -54,7 +51,7 @@ class Authentication:
         self._namespace = namespace_of(ingress)
         self._unread = unread
 
-    def _take(self, name: str, parse: Callable[[str], T], default: T) -> T:
+    def _take[T](self, name: str, parse: Callable[[str], T], default: T) -> T:
         text = self._unread.pop(name, '').strip()
         try:
             return parse(text) if text else default

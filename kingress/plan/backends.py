@@ -1,7 +1,5 @@
 """The backendRefs of a route of any kind."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kcore.contracts.ingress import ConditionVerdict

@@ -3,8 +3,6 @@
 Source: kubernetes-sigs/gateway-api, apis/v1/{gateway,listenerset}_types.go, for the conditions and their reasons.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections import defaultdict

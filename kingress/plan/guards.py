@@ -4,8 +4,6 @@ Source: kubernetes/ingress-nginx, docs/user-guide/nginx-configuration/annotation
 annotations. They are recognised by their words, so that misspellings and the names of other controllers count too.
 """
 
-from __future__ import annotations
-
 import re
 
 OF_HOST = 'server-snippet', 'auth-tls-', 'ssl-passthrough'

@@ -3,8 +3,6 @@
 They bind the other Ingresses of their namespace, and take no traffic away from another namespace's older ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """All Ingresses of the built-in classes as one table, served on ports 80 and 443 of one address."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import replace
 from typing import Any

@@ -3,8 +3,6 @@
 Source: kubernetes-sigs/gateway-api, apis/v1/gateway_types.go, for the conditions and their reasons.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kcore.contracts.ingress import GROUP, ConditionVerdict, build_conditions

@@ -1,16 +1,12 @@
 """Serves the Ingresses on ports of localhost too, where a browser reaches every host by a name in `.localhost`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TypeVar
 
 from kcore.contracts.ingress import LOCALHOST_DOMAIN
 from kingress.plan.model import RoutingPlan
 from kingress.routing.table import PortSite
 
-T = TypeVar('T')
 _SUFFIX = LOCALHOST_DOMAIN.encode()
 
 
@@ -28,5 +24,5 @@ def serve(plan: RoutingPlan, plain: PortSite, secure: PortSite) -> None:
             )
 
 
-def _with_aliases(by_host: Mapping[bytes, T]) -> dict[bytes, T]:
+def _with_aliases[T](by_host: Mapping[bytes, T]) -> dict[bytes, T]:
     return {host + _SUFFIX: value for host, value in by_host.items() if host} | dict(by_host)

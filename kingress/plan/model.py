@@ -1,7 +1,5 @@
 """The inputs and results of one planning pass, and the look-ups that Ingress and Gateway API share."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import re

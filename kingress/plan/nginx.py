@@ -4,8 +4,6 @@ Snippets and a path that another Ingress has are refused there too, and have the
 Source: kubernetes/ingress-nginx, internal/ingress/{inspector,annotations}.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 

@@ -3,8 +3,6 @@
 A backend whose policy is invalid gets no request. Source: kubernetes-sigs/gateway-api, backendtlspolicy_types.go.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from kcore.contracts.ingress import BACKENDTLSPOLICIES, CONTROLLER, GROUP, ConditionVerdict, build_conditions

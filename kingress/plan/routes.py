@@ -1,7 +1,5 @@
 """Attaches routes to the listeners of their Gateways and ListenerSets, and computes the routes' statuses."""
 
-from __future__ import annotations
-
 from kcore.contracts.ingress import (
     BACKENDTLSPOLICIES,
     CONTROLLER,

@@ -3,8 +3,6 @@
 An invalid rule or match answers 500 for all requests that it may mean, so that they reach no more open rule.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace

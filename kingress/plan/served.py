@@ -1,7 +1,5 @@
 """The hosts that the ingress itself serves. An `auth-url` with such a host needs neither DNS nor a connection."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from functools import cached_property

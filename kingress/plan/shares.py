@@ -1,7 +1,5 @@
 """How much of the proxy one object and one namespace may use. Older objects take their share first."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from typing import Any

@@ -4,8 +4,6 @@ A name belongs to its most specific listener alone. An unusable listener keeps i
 requests.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace

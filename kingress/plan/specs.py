@@ -1,7 +1,5 @@
 """The hosts and paths of an Ingress."""
 
-from __future__ import annotations
-
 from kcore.meta.objects import Obj, get_path, spec_of
 
 PREFIX = 'nginx.ingress.kubernetes.io/'

@@ -4,8 +4,6 @@ A namespace that has a rule for a name supplies its certificate. Names that an I
 Source of the choice within an Ingress: kubernetes/ingress-nginx, controller.go, extractTLSSecretName.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kcore.meta.objects import Obj, namespace_of, spec_of

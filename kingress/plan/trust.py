@@ -1,7 +1,5 @@
 """The references of Gateway API objects to certificates and to certificate authorities."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kcore.contracts.ingress import ConditionVerdict

@@ -1,7 +1,5 @@
 """Parsers for the values of annotations. They raise ValueError."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """TLS toward backends. As in ingress-nginx, a certificate is verified only if a policy asks for it."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Iterable

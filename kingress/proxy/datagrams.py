@@ -1,7 +1,5 @@
 """UDP listeners. Each client has a flow, which stays with one endpoint and has its own socket toward it."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections.abc import Callable, Mapping

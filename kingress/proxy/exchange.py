@@ -1,7 +1,5 @@
 """One request on its way: rule, filters, endpoint, retries, both bodies with back pressure, and timeouts."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import os

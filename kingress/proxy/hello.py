@@ -1,7 +1,5 @@
 """Reads the server name of a TLS connection without consuming a byte, so that a backend can get the handshake."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -4,8 +4,6 @@ Framing headers are never forwarded. The proxy writes its own from what it has p
 message ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """An HTTP/1.1 connection to a backend. It carries one exchange at a time and is reused after a clean end."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import cast
 

@@ -1,7 +1,5 @@
 """An HTTP/1.x connection from a client. Pipelined requests are served one after the other."""
 
-from __future__ import annotations
-
 import asyncio
 from http import HTTPStatus
 

@@ -1,7 +1,5 @@
 """What both sides of HTTP/2 share: the passage of messages between an exchange and a stream."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Container, Iterable, Sequence
 

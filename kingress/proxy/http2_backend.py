@@ -1,7 +1,5 @@
 """An HTTP/2 connection to a backend, shared by many exchanges. gRPC needs it."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Sequence

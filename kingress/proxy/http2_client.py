@@ -1,7 +1,5 @@
 """An HTTP/2 connection from a client, with or without TLS."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import cast
 

@@ -4,13 +4,11 @@ The `ssl` module ends a handshake at an invalid certificate, but nginx answers 4
 the backend. So these connections use pyOpenSSL, behind the part of `ssl`'s interface that an event loop calls.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from cryptography import x509
 from OpenSSL import SSL, crypto
@@ -21,7 +19,6 @@ from kingress.routing.certificates import HTTP_PROTOCOLS, Pair
 from kingress.routing.clients import described
 from kingress.routing.messages import ClientCertificate, Verifier
 
-T = TypeVar('T')
 CHUNK_BYTES = 64 * 1024
 _ERRORS = {
     code: name.removeprefix('ERR_').lower().replace('_', ' ')
@@ -105,7 +102,7 @@ class MutualConnection:
         self._openssl.set_app_data((context.verifier, self._errors))
         self._openssl.set_accept_state()
 
-    def _call(self, operation: Callable[[], T]) -> T:
+    def _call[T](self, operation: Callable[[], T]) -> T:
         try:
             return operation()
         except SSL.WantReadError:

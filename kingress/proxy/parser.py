@@ -7,8 +7,6 @@ Any method passes, such as Vault's `LIST`, and so do bytes above 127 in the targ
 case.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Collection

@@ -1,9 +1,7 @@
 """The interfaces between an exchange and its two sides, each an HTTP/1.1 connection or an HTTP/2 stream."""
 
-from __future__ import annotations
-
 from itertools import product
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from kingress.routing.messages import HOP_BY_HOP, Malformed, Message, Request, Response
 
@@ -20,16 +18,15 @@ NOT_FROM_CLIENTS = frozenset(
     for separators in product(b'-_', repeat=name.count(b'-'))
 )
 """The forwarding headers in every spelling, since CGI does not tell `-` from `_` (RFC 3875, 4.1.18)."""
-M_contra = TypeVar('M_contra', bound=Message, contravariant=True)
 
 
-class Peer(Protocol[M_contra]):
+class Peer[M: Message](Protocol):
     """Either side of an exchange: the client or the backend."""
 
-    def begin(self, message: M_contra) -> None:
+    def begin(self, message: M) -> None:
         """Send the head and the present `body`, and the end if the message has ended."""
 
-    def send(self, message: M_contra) -> None:
+    def send(self, message: M) -> None:
         """Send the present `body`, and the end if the message has ended."""
 
     def throttle(self, on: bool) -> None:

@@ -1,14 +1,11 @@
 """The choice of an endpoint, and the kept-alive connections to each."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import socket
 import sys
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
-from typing import TypeVar
 
 from kcore.env import openfiles
 from kcore.network.endings import connect_socket
@@ -19,7 +16,6 @@ from kingress.proxy.http2_backend import STREAMS_MAX, Http2Backend
 from kingress.proxy.peers import Caller, Upstream
 from kingress.routing.table import Address, Backend, BackendProtocol
 
-P = TypeVar('P', bound=asyncio.Protocol)
 IDLE_S = 4
 """How long an idle connection is kept: less than Node.js and Apache do (5 s), so no request meets one as it closes."""
 SHUNNED_S = 3
@@ -108,7 +104,9 @@ class BackendPool:
         if all(sum(map(count, known)) >= self.share_max for count in (_Connections.busy_at_most, _Connections.busy)):
             raise NoRoom(f'the backend has its limit of {self.share_max} requests in flight')
 
-    async def connect(self, address: Address, wire: BackendProtocol, factory: Callable[[], P], timeout_s: float) -> P:
+    async def connect[P: asyncio.Protocol](
+        self, address: Address, wire: BackendProtocol, factory: Callable[[], P], timeout_s: float
+    ) -> P:
         """Connect a new protocol to an endpoint, with TLS if the wire has it. Raises OSError."""
         if not openfiles.may_open_for_client():
             raise NoRoom('the proxy is near its limit of open files')

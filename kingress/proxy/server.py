@@ -1,7 +1,5 @@
 """The listening sockets: accept, TLS with SNI, the choice of the HTTP version, and graceful shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket
@@ -273,7 +271,7 @@ class ProxyServer:
                     Relay(listener, sock, client, listener.site.stream)
                 else:
                     _Greeter(listener, sock, client)
-        except (BlockingIOError, ConnectionAbortedError):
+        except BlockingIOError, ConnectionAbortedError:
             return
         except OSError as e:
             log.warning('new connections wait', err=str(e))

@@ -1,7 +1,5 @@
 """Connections whose bytes go to a backend unread: TCP, and TLS that is passed through or terminated."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Requests that the proxy sends on its own behalf, such as those to an authentication service."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

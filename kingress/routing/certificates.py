@@ -1,7 +1,5 @@
 """TLS contexts for the certificates in Secrets. Keys never touch a disk."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -70,7 +68,7 @@ def revocations(bundle: bytes) -> bytes:
     start = b'-----BEGIN X509 CRL'
     try:
         found = [x509.load_pem_x509_crl(start + rest) for rest in bundle.split(start)[1:] or [b'']]
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise ValueError('ca.crl is no revocation list in PEM format') from None
     return b''.join(one.public_bytes(serialization.Encoding.PEM) for one in found)
 

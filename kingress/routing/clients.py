@@ -3,8 +3,6 @@
 Source: kubernetes/ingress-nginx, annotations.md, "Client Certificate Authentication", and nginx.tmpl.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

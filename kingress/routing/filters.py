@@ -1,7 +1,5 @@
 """The filters that Ingress annotations and Gateway API routes are made of. Builders raise ValueError."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any

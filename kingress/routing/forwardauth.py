@@ -3,8 +3,6 @@
 Source: kubernetes/ingress-nginx, annotations.md, "External Authentication", and nginx.tmpl.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Requests and responses, independent of the HTTP version."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from http import HTTPStatus

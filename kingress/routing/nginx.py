@@ -3,8 +3,6 @@
 Source: kubernetes/ingress-nginx, the defaults in internal/ingress/controller/config/config.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Basic authentication against an htpasswd file."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

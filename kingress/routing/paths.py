@@ -4,8 +4,6 @@ As in nginx, rules match the decoded path with dot segments resolved and slashes
 spelling, but without dot segments.
 """
 
-from __future__ import annotations
-
 import re
 from urllib.parse import quote_from_bytes, unquote_to_bytes
 

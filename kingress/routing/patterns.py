@@ -1,7 +1,5 @@
 """Regular expressions of users, with bounds on the time that compiling and matching take."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any, NamedTuple

@@ -3,13 +3,11 @@
 A table is built anew for each change and then swapped in. A request in flight keeps the rule that it matched.
 """
 
-from __future__ import annotations
-
 import heapq
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, NamedTuple, TypeVar
+from typing import Literal, NamedTuple
 
 from kcore.ip import IPRange, within
 from kingress.routing.certificates import Pair, ServerContext
@@ -17,7 +15,6 @@ from kingress.routing.messages import NO_ORIGIN, Filter, GatewayOrigin, Malforme
 from kingress.routing.nginx import NginxCheck
 from kingress.routing.patterns import Matcher, PathPattern
 
-T = TypeVar('T')
 AltName = tuple[str, str]
 """A subject alternative name: `DNS` or `URI`, and its value."""
 Address = tuple[str, int]
@@ -197,7 +194,7 @@ def host_patterns(host: bytes, *, deep: bool = True) -> Iterator[bytes]:
     yield b''
 
 
-def most_specific(known: Mapping[bytes, T], host: bytes, *, deep: bool = True) -> T | None:
+def most_specific[T](known: Mapping[bytes, T], host: bytes, *, deep: bool = True) -> T | None:
     """The value for the most specific name that matches a host."""
     return next((known[name] for name in host_patterns(host, deep=deep) if name in known), None)
 

@@ -3,8 +3,6 @@
 Source: nginx.org, "Embedded Variables" of ngx_http_core_module; kubernetes/ingress-nginx, nginx.tmpl.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -1,7 +1,5 @@
 """The agent's tasks for declared devices: it publishes them and follows their health."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -3,8 +3,6 @@
 Source: kubeadm's token discovery (cmd/kubeadm/app/discovery/token).
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import errno

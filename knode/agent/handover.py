@@ -6,8 +6,6 @@
 4. The old one closes its copies of the sockets, finishes its connections and exits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -57,7 +55,7 @@ class Handover:
             self._predecessor.connect(path)
             while batch := socket.recv_fds(self._predecessor, 1, BATCH)[1]:
                 inherited += [socket.socket(fileno=fd) for fd in batch]
-        except (FileNotFoundError, ConnectionError):
+        except FileNotFoundError, ConnectionError:
             log.info('no agent to take over from')
         except TimeoutError:
             raise BadSetting(f'the agent of {self._data_dir} did not hand over within {ANSWER_S:g} s') from None

@@ -8,8 +8,6 @@ certificate and its key in one, so that no crash can part them; beside them the 
 Source: pkg/kubelet/certificate/bootstrap, kubeadm's token discovery.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from datetime import timedelta
@@ -78,7 +76,7 @@ class Credentials:
     def _left(self, what: str) -> timedelta:
         try:
             return self._certificate(what).not_valid_after_utc - self._env.clock.wall()
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return timedelta(0)
 
     async def join(self, invitation: Invitation) -> None:
@@ -180,7 +178,7 @@ class Credentials:
         newest = x509.load_pem_x509_certificate(self._env.disk.read(self.authority))
         try:
             certificate.verify_directly_issued_by(newest)
-        except (ValueError, TypeError, InvalidSignature):
+        except ValueError, TypeError, InvalidSignature:
             return True
         lasts = certificate.not_valid_after_utc - certificate.not_valid_before_utc
         passed = self._env.clock.wall() - certificate.not_valid_before_utc

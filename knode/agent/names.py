@@ -1,7 +1,5 @@
 """Builds the agent's name server on the watches of the Service proxy, and connects it to the pods' networks."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable

@@ -3,8 +3,6 @@
 Source: pkg/kubelet/nodeshutdown/nodeshutdown_manager_linux.go. Off by default: a stopped agent leaves its pods running.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Mapping

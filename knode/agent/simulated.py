@@ -4,8 +4,6 @@ The agent registers, renews its lease and shuts down as on Linux, but its pods r
 across its own restart, and takes them from the API again.
 """
 
-from __future__ import annotations
-
 from kclient import kubeconfig
 from kclient.api import Client
 from kcore import gitignore

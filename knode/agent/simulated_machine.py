@@ -3,8 +3,6 @@
 It reads nothing from the kernel, so it works on any system and its figures repeat. Volumes and logs are real files.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ Nothing is reported to the API, so the pods start again with the cluster.
 Source: pkg/kubelet/kuberuntime/kuberuntime_termination_order.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`python -m knode.fleet`: one node simulator."""
 
-from __future__ import annotations
-
 import sys
 
 from kcore import process

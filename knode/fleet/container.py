@@ -4,8 +4,6 @@ Its attempts are those of the `simulated` driver. Probes and `sleep` hooks are n
 computed, so a container in a steady state has no timer.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Callable, Iterator, Mapping

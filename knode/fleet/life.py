@@ -1,7 +1,5 @@
 """One pod on a simulated node. The agent's pure functions decide and compute the status; timers replace its tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Collection, Mapping

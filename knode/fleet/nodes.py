@@ -5,8 +5,6 @@ a simulated node as long as its lease lasts. A node that becomes unreachable fir
 failure is detected after the usual grace period. As with an agent, a deleted Node stays deleted until a restart.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import NamedTuple, NoReturn

@@ -1,7 +1,5 @@
 """The Node of a simulated node, from its number, the settings and its annotation. Pure."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kcore.contracts import localvolumes

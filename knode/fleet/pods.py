@@ -5,8 +5,6 @@ An unreachable node forgets its pods. When it returns, they continue from their 
 Irreversible: a pod is refused after a GET of its Node.
 """
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 import structlog

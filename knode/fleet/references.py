@@ -3,8 +3,6 @@
 Each check reads the objects anew, so nothing is watched or cached. Checks that wait together share their reads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from typing import NamedTuple, NoReturn
 

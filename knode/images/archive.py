@@ -4,8 +4,6 @@ Nothing is extracted by name, so an archive cannot write anywhere. The node veri
 Source: opencontainers/image-spec image-layout.md; Docker's image specification 1.2 for manifest.json.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 import shutil
@@ -144,7 +142,7 @@ class _Contents:
                 (tuple(map(str, entry.get('RepoTags') or ())), str(entry['Config']), list(map(str, entry['Layers'])))
                 for entry in orjson.loads(self._read('manifest.json'))
             ]
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             raise ImageError('manifest.json is not a list of images with Config and Layers') from None
         return [self._image(names, '', self._read(config), layers) for names, config, layers in listed]
 

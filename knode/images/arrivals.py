@@ -3,8 +3,6 @@
 It polls, and only while a pod waits: a push to the cluster's registry is written by another process.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ The build has the agent's user, files and network, so `readOnlyRootFilesystem` d
 does not build for another `runAsUser`, so an error of pip quotes only files that the container may read.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 

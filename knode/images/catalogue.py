@@ -4,8 +4,6 @@
 A stand-in is a local program that replaces a well-known image when no registry is used.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

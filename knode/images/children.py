@@ -1,7 +1,5 @@
 """Runs a helper program, such as pip or a credential helper, and collects its output."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -7,8 +7,6 @@ Irreversible: an image is removed only if no pod's record names it, and none bef
 reported. The same holds for `kctl image`.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ It runs as an image does, in a root of its own. Its one layer is nearly empty, a
 libraries are mounted into it read-only.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from dataclasses import replace

@@ -5,8 +5,6 @@
 <root>/<name>                 a node's symbolic link to it; release 0.1 built the environment itself here
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import importlib.util

@@ -9,8 +9,6 @@
 Pull and load respond with JSON lines: any number of {"progress": …}, then {"id": …} or {"error": …}.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Awaitable, Callable

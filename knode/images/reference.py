@@ -3,8 +3,6 @@
 Source: distribution/reference (normalize.go, regexp.go), also for the error messages.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

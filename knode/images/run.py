@@ -3,8 +3,6 @@
 Started by path, so that it needs no installation: the checkout's root takes this directory's place on `sys.path`.
 """
 
-from __future__ import annotations
-
 import importlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """Builds the image store from the node's settings."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from kcore.env import Env

@@ -212,7 +212,7 @@ class ImageStore:
             )
             pushed = hosted.pushed(parse_reference(reference)) if hosted else ''
             image = self.find(reference, stand_in=False)
-        except (ImageError, OSError):  # the pod's own attempt reports it
+        except ImageError, OSError:  # the pod's own attempt reports it
             return ''
         return pushed + (image.id if image else '') + ('catalogue' if self._prefers_stand_ins else '')
 

@@ -3,8 +3,6 @@
 Such a copy is used if its file's time of change is still the same during the pause.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 

@@ -5,8 +5,6 @@ the bytes, and by an empty one. A directory comes after its content, so the root
 Owners are the ids that containers see. Tar would need a file's size and holes before its first byte is read.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import errno

@@ -4,8 +4,6 @@ The helper process keeps its locks for the whole operation, and asks the agent f
 source. It sends one byte to ask, gets one when the pods have stopped, and sends another when they may go on.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

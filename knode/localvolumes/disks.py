@@ -8,8 +8,6 @@ of each end were read. `fsck -a` runs only for such a pod, and if the kernel say
 device is mounted for writing only if a volume of the claim in the pod lacks `readOnly`, or if it is so mounted already.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

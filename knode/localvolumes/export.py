@@ -4,8 +4,6 @@ The pods that have them are paused, the volumes are copied, and the pods go on w
 whose copy does not fit is sent during the pause. One that no pod has is sent from where it is.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import tempfile

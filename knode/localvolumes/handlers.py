@@ -8,8 +8,6 @@ A response is a series of frames: DATA, which may be empty to show that the node
 The first route sends such a series for each volume, after a frame VOLUME with its name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -4,8 +4,6 @@ Each function is for a child process of root. It mounts in a mount namespace of 
 mount into the pod's namespace. So the machine never sees a mount, and the kernel unmounts it with the last pod.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

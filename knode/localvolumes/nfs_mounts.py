@@ -4,8 +4,6 @@ Each function is for a child process of root; see `mounting`.
 Source: pkg/volume/nfs, nfs(5).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from knode.localvolumes.mounting import mount_privately, move_to_pod

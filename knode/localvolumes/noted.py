@@ -5,8 +5,6 @@ can be unpacked for either sandbox. An entry whose owner is known also has a not
 just mean that the file was written with one id.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

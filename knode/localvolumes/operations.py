@@ -7,8 +7,6 @@ Irreversible: drafts, early copies and scratch copies are removed under the lock
 only copies.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

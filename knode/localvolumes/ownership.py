@@ -7,8 +7,6 @@ also for root, and keeps the owners in notes (`noted`).
 Irreversible: all owners are changed only while no pod of the store's nodes runs. A damaged state counts as running.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from pathlib import Path

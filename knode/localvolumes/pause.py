@@ -6,8 +6,6 @@ whose lock is free has lost its pauser, and the agent then resumes those pods. T
 release will do.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json
@@ -136,7 +134,7 @@ def _locked(node: Path) -> Iterator[bool]:
 def _recorded(node: Path, env: Env) -> dict[str, PausedPod]:
     try:
         return {uid: PausedPod(*pod) for uid, pod in json.loads(env.disk.read(node / RECORD)).items()}
-    except (FileNotFoundError, ValueError):  # only a power cut damages it, and that has ended the pods too
+    except FileNotFoundError, ValueError:  # only a power cut damages it, and that has ended the pods too
         return {}
 
 

@@ -1,7 +1,5 @@
 """An agent's pauses of pods (`knode.localvolumes.pause`), which have a time limit."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterable

@@ -3,8 +3,6 @@
 Source: quotactl(2), ioctl_xfs_fsgetxattr(2), <linux/quota.h>, <linux/dqblk_xfs.h>. `quotactl_fd` needs Linux 5.14.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl

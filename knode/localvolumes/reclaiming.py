@@ -1,7 +1,5 @@
 """What a node confirms just before it deletes a volume's files, or changes their owners."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from pathlib import Path
@@ -25,7 +23,7 @@ def live_pods(nodes: Iterable[Path], env: Env) -> list[Path]:
 def _may_run(pod: Path, env: Env) -> bool:
     try:
         state = latest(env.disk.read(pod / STATE_FILE))
-    except (FileNotFoundError, NotADirectoryError):  # it has no sandbox
+    except FileNotFoundError, NotADirectoryError:  # it has no sandbox
         return False
     except ValueError:  # a damaged state does not prove that its shim has ended
         return True

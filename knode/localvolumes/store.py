@@ -1,7 +1,5 @@
 """The agent's handle on a volume store: a directory with an id, which stays the same when the directory is moved."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -4,8 +4,6 @@ A container can replace any name by a symbolic link at any time. So each file is
 directory and without following links, and is then used only through that descriptor.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

@@ -10,8 +10,6 @@ for a writable mount, if it may. Otherwise the pod sees the machine's entries as
 that it adds go to `log` in the node's data directory.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -4,8 +4,6 @@ The proxy, the name server and the mesh read mirrors of the agent's informers. A
 does not answer soon after the start, and follows its informer as soon as that has synced.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """The agent's side of the networks of traced pods. `knode.node.linux.loopback` has the rules for their addresses."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

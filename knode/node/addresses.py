@@ -1,7 +1,5 @@
 """Assigns addresses from the node's podCIDR to its pods. Each pod's checkpoint stores its address."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 
@@ -63,7 +61,7 @@ class AddressPool:
         if networks != self._networks:
             self._networks = networks
             self._next = 0
-            fits = len(networks) == len(self.private) and all(map(covers, self.private, networks))
+            fits = len(networks) == len(self.private) and all(map(covers, self.private, networks, strict=False))
             self.node = str(networks[0][1]) if self.private and fits else ''
             self._changed.set()
             self._changed = asyncio.Event()

@@ -1,7 +1,5 @@
 """The memory, CPU and processes that a node may use: the machine's, or less in a control group such as a CI job's."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

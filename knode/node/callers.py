@@ -1,7 +1,5 @@
 """The identity of a client of the node's server or of its mesh."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Settings of one node agent."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Annotated, Any, Literal

@@ -1,7 +1,5 @@
 """The errors of the node agent. All derive from `NodeError`, and users see them in pods' events and statuses."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 

@@ -3,8 +3,6 @@
 Source: the kernel's admin-guide/cgroup-v2.rst and cgroup-v1/.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -5,8 +5,6 @@ of the API only delays this; nothing here ends the agent. Source: pkg/kubelet/ku
 component-helpers/apimachinery/lease.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Collection
 from typing import Any, NoReturn
@@ -320,7 +318,7 @@ class NodeKeeper:
             lease['metadata'] = {**lease['metadata'], 'ownerReferences': [reference]}
         try:
             self._lease = await self._leases.update(LEASES, lease)
-        except (NotFound, Conflict):
+        except NotFound, Conflict:
             self._lease = None
             raise
 

@@ -1,7 +1,5 @@
 """Recognises the addresses that lead to the node's own machine, which users' objects must not make the node dial."""
 
-from __future__ import annotations
-
 from kcore.ip import ip_address, unmapped
 
 

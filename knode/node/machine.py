@@ -1,7 +1,5 @@
 """Facts about this machine, read once at the start."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import platform

@@ -1,7 +1,5 @@
 """The names of this machine's registries for nodes and pods. `kctl docker network connect` adds one at any time."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 
@@ -17,6 +15,6 @@ def address_of(disk: Disk, folder: Path | None, name: str) -> str:
         return ''
     try:
         address = disk.read(folder / name).decode(errors='replace')
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return ''
     return address if IPV4.is_address(address) else ''

@@ -1,7 +1,5 @@
 """The agent remembers the cluster's gates, because it runs static pods while the API is away."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import structlog
@@ -20,7 +18,7 @@ FILE = 'release.json'
 def saved_gates(disk: Disk, data_dir: Path) -> Gates | None:
     try:
         return parse_announced_gates(read_state(disk, data_dir / FILE)['gates'])
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return None
 
 

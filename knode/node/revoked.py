@@ -1,7 +1,5 @@
 """The list of removed machines, which the node's server and its mesh apply to new and to open connections."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """The Node object that describes this machine: pure functions from facts to fields."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime

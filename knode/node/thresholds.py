@@ -3,8 +3,6 @@
 Source: pkg/kubelet/eviction/api/types.go, pkg/kubelet/eviction/helpers.go ParseThresholdConfig.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ reasons that upstream's kubelet gives. A critical pod is not refused for what ot
 Source: pkg/kubelet/lifecycle/predicate.go, pkg/kubelet/preemption/preemption.go, noderesources.Fits, NodePorts.
 """
 
-from __future__ import annotations
-
 import platform
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass

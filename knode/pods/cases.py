@@ -1,7 +1,5 @@
 """The cases of grouped gaps that a node records for a pod. See `kcore.contracts.gaps`."""
 
-from __future__ import annotations
-
 from enum import Enum
 
 from kcore.contracts.gaps import Gap

@@ -4,8 +4,6 @@ One JSON file a pod, in the pod's directory, with a checksum. Written before the
 was ended is synced: a power cut ends every container anyway, and `salvage` rebuilds what is lost or damaged.
 """
 
-from __future__ import annotations
-
 from dataclasses import astuple, dataclass, replace
 from pathlib import Path
 
@@ -107,7 +105,7 @@ class Checkpoints:
                 found.append(
                     self._in_place(Checkpoint.from_json(self._env.disk.read(self.root / name / CHECKPOINT_FILE)))
                 )
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 continue
             except (Damaged, KeyError, TypeError) as e:
                 log.error('pod checkpoint is damaged', directory=name, err=str(e))

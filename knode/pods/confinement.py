@@ -6,8 +6,6 @@ namespace before each start of a container. Without the API it uses the level th
 knows none, a container that needs the level `privileged` waits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A pod's `activeDeadlineSeconds`: how long it may be active on the node, counted from its first sandbox."""
 
-from __future__ import annotations
-
 from kcore.meta.times import parse_time
 from knode.pods.model import PodFailure
 from knode.pods.state import PodState

@@ -6,8 +6,6 @@ The single quotes are required. The text between them is literal, and may span l
 counts as missing, and `optional` excuses a missing key but not a missing file.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

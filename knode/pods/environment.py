@@ -4,8 +4,6 @@ Order of precedence, lowest first: the image's, service variables, `envFrom`, `e
 earlier ones. Source: kubelet_pods.go makeEnvironmentVariables, pkg/kubelet/envvars.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import re

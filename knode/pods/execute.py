@@ -4,8 +4,6 @@ As with containerd, the result comes only when every process has closed the comm
 command but not its children. Source: containerd's internal/cri/server/container_execsync.go, k8s.io/cri-client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Sequence

@@ -5,8 +5,6 @@
 third_party/forked/golang/expansion/expand.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """Decides which gaps a container has. See `kcore.contracts.gaps`."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Mapping

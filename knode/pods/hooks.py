@@ -3,8 +3,6 @@
 Source: pkg/kubelet/lifecycle/handlers.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Literal

@@ -6,8 +6,6 @@ depends on the image's files or on the node, the sandbox finds out, and a simula
 Source: pkg/kubelet, containerd internal/cri, runc libcontainer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from kcore.meta.objects import Obj

@@ -3,8 +3,6 @@
 Source: pkg/kubelet/sysctl/{safe_sysctls,allowlist}.go.
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 from kcore.contracts.programs import POD_NETWORK_ANNOTATION, is_machine_program

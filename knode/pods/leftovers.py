@@ -3,8 +3,6 @@
 Irreversible: this needs a reported terminal phase, and an eviction or disk pressure.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kcore.meta.objects import Obj

@@ -6,8 +6,6 @@ all containers share one grace: the hooks of all run at once, and sidecars, whic
 Source: kuberuntime_container.go, kuberuntime_termination_order.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

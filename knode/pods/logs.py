@@ -1,7 +1,5 @@
 """Shows the logs of a pod to the log store and to log shippers, and deletes them once the store has read them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from pathlib import Path
 

@@ -9,8 +9,6 @@ only pods in which something runs. A pod is refused, or others preempted for it,
 after a GET of the Node if the Node decides. A failed GET is repeated.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from bisect import bisect_right

@@ -5,8 +5,6 @@ not used. It holds `<pod uid>/<volume>`, and the node's data directory links to 
 pod. systemd empties it when its user logs out (RemoveIPC in logind.conf(5)); the volumes are then written again.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -3,8 +3,6 @@
 Source: kuberuntime_container.go getTerminationMessage, status_manager.go normalizeStatus.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kcore.meta.objects import Obj

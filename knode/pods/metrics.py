@@ -1,7 +1,5 @@
 """The metrics of the pod workers, under the kubelet's names. Source: pkg/kubelet/metrics/metrics.go."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Sequence
 

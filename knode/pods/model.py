@@ -1,7 +1,5 @@
 """Data types of the pod worker's pure functions: a view of a pod, and actions."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal

@@ -7,8 +7,6 @@ At Kubernetes' pace the pod's whole worker waits for such a look.
 Source: pkg/kubelet/pleg/generic.go.
 """
 
-from __future__ import annotations
-
 from kcore.contracts.pace import RELIST_S
 from knode.pods.model import PodView
 from knode.runtime.driver import NS_PER_SECOND

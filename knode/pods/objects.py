@@ -1,7 +1,5 @@
 """Reads of the API on behalf of pods: ConfigMaps, Secrets, tokens, certificates, Services."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from urllib.parse import urlsplit

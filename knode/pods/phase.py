@@ -18,8 +18,6 @@ while an init container runs again. A sidecar that has started is done.
 Source: kubelet_pods.go getPhase, status_manager.go TerminatePod.
 """
 
-from __future__ import annotations
-
 from knode.pods.model import PodView, containers_of
 from knode.pods.restarts import has_failed_init, will_restart
 

@@ -16,8 +16,6 @@ stopped for a probe, a deadline or a changed spec only once the pod is listed, a
 pod is stopped by the `deletionTimestamp` of its uid in the list or the watch, never by a checkpoint alone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from random import Random
 

@@ -1,7 +1,5 @@
 """The port that a probe or a hook names. Source: ResolveContainerPort in pkg/probe/util.go."""
 
-from __future__ import annotations
-
 from kcore.meta.objects import Obj
 
 

@@ -3,8 +3,6 @@
 Source: pkg/kubelet/cm/dra (GetResources, UpdateAllocatedResourcesStatus).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple, NotRequired, TypedDict
 

@@ -1,7 +1,5 @@
 """`/metrics/probes`: outcomes of probes, by container. Source: pkg/kubelet/prober/prober_manager.go."""
 
-from __future__ import annotations
-
 import contextlib
 
 from prometheus_client import Counter, Histogram

@@ -6,8 +6,6 @@ An image that was pulled with the Secret of a pod counts as missing for pods wit
 Source: pkg/kubelet/images/image_manager.go, KEP-2535, KEP-4639.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, NamedTuple

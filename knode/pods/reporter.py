@@ -1,7 +1,5 @@
 """Reports of a pod's worker: the status whenever it has changed, and the event that a container waits in back-off."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, cast

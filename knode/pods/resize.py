@@ -8,8 +8,6 @@ Waiting resizes get resources by priority, then by QoS class, then by age. A mem
 usage is below it. Until then PodResizeInProgress has the reason Error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import orjson

@@ -3,8 +3,6 @@
 Source: component-helpers/resource/helpers.go, pkg/apis/core/v1/helper/qos, pkg/kubelet/qos/policy.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -8,8 +8,6 @@ A new round keeps the pod's sandbox, address and volumes. The other containers g
 without preStop hooks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

@@ -9,8 +9,6 @@ the listed pod has no free `podIP`; its records stay. Logs and volumes in memory
 and a failed listing ends the agent.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Set

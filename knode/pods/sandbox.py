@@ -1,7 +1,5 @@
 """Opening a pod's sandbox: address, directory, volumes, and the surroundings that its runtime driver makes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 

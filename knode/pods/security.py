@@ -7,8 +7,6 @@ A named profile is refused, since the pod relies on it.
 Source: capabilities(7), containerd oci.WithDefaultSpec.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from typing import Any

@@ -5,8 +5,6 @@ Source: kuberuntime_manager.go computePodResizeAction and validateMemoryResizeAc
 convertToAPIPodLevelResourcesStatus.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 

@@ -3,8 +3,6 @@
 Irreversible: a container starts by the pod's watch, which is checked again after its image and configuration were read.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kclient.errors import ClientError

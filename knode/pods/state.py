@@ -4,8 +4,6 @@ Irreversible: a container counts as never run only if neither the shim's file, t
 the listed status has an attempt. A damaged file fails a `Never` pod.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Mapping

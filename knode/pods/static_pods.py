@@ -4,8 +4,6 @@ Irreversible: a pod is ended if its file is gone or describes another pod. For a
 read.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 

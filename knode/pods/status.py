@@ -1,7 +1,5 @@
 """`status` of a pod as the API shows it, a pure function of the view. Source: kubelet_pods.go, status/generate.go."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime

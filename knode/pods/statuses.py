@@ -9,8 +9,6 @@ Irreversible: a terminal phase is reported from the containers' records, after t
 precondition. A pod is deleted once it has a `deletionTimestamp` and nothing of it runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Collection, Iterable, Iterator, Mapping
@@ -325,4 +323,4 @@ def _holds(found: Any, wanted: Any) -> bool:
     if wanted and isinstance(wanted[0], Mapping) and 'type' in wanted[0]:  # conditions
         by_type = {c['type']: c for c in found}
         return all(_holds(by_type.get(c['type']), c) for c in wanted)
-    return len(found) == len(wanted) and all(map(_holds, found, wanted))
+    return len(found) == len(wanted) and all(map(_holds, found, wanted, strict=False))

@@ -8,8 +8,6 @@ Irreversible: a container is killed by its granted limit, after two measurements
 list of pods, as the kernel would not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import NoReturn

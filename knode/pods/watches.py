@@ -4,8 +4,6 @@ A watch reports only that an object has changed; each pod then reads the content
 the last of them. Source: pkg/kubelet/util/manager/watch_based_manager.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import NoReturn

@@ -5,8 +5,6 @@ restarted would run again, and the API would refuse the pod's status. As in the 
 counts as killed. Source: kubelet_pods.go convertToAPIContainerStatuses.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from dataclasses import replace

@@ -12,8 +12,6 @@ only the checkpoint. A pod's directory, emptyDirs, logs, control groups and addr
 forgotten the uid or the manifest is gone, and the sandbox is closed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """The workers of this node's pods, by uid, and what other parts of the agent ask them."""
 
-from __future__ import annotations
-
 import asyncio
 
 from knode.pods.state import PodState

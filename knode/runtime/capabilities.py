@@ -3,8 +3,6 @@
 The agent publishes it in an annotation of its Node; `kctl cluster up` and `kctl cluster status` print it.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import shutil

@@ -7,8 +7,6 @@ made elsewhere.
 Source: the kernel's admin-guide/cgroup-v2.rst and cgroup-v1/, pkg/kubelet/cm/helpers_linux.go.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
@@ -254,7 +252,7 @@ class Cgroups:
         try:
             working_set = memory_bytes(read, unified=self._unified, without=['inactive_file'])
             return Stats(cpu_ns(read, unified=self._unified), working_set, int(read('pids.current')))
-        except (OSError, ValueError, KeyError):  # a controller is missing, or it has just ended
+        except OSError, ValueError, KeyError:  # a controller is missing, or it has just ended
             return None
 
     def remove(self, entries: Iterable[str]) -> None:

@@ -1,7 +1,5 @@
 """Chooses the sandbox of a node or a build: namespaces where they can run images, and otherwise tracing."""
 
-from __future__ import annotations
-
 import functools
 import json
 import os

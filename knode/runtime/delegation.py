@@ -9,8 +9,6 @@ A system unit of an ordinary user has no manager that it may ask, so it uses its
 Source: systemd's CGROUP_DELEGATION.md, org.freedesktop.systemd1(5).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """What a pod has written: its logs, its containers' own files, its emptyDir volumes. Blocking: walks directories."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from pathlib import Path

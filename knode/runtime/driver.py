@@ -5,8 +5,6 @@ time) survives the agent: after a restart `recover` says whether the sandbox is 
 is one module and one line in `knode.runtime.registry`. Source: nomad plugins/drivers/driver.go, the CRI.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, fields

@@ -4,8 +4,6 @@ The runtime driver keeps the facts with the attempt's record. In `shim.json` and
 called `meta`; unknown fields of it are ignored, and defaults are left out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import Any

@@ -5,8 +5,6 @@ the machine's version of control groups, because programs learn the version from
 Source: the kernel's admin-guide/cgroup-v2.rst and cgroup-v1/memory.rst.
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

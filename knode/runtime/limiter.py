@@ -1,7 +1,5 @@
 """The limits of the process driver's containers: control groups enforce them, and plain files state the rest."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import astuple, replace
 from typing import Any

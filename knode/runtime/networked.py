@@ -1,7 +1,5 @@
 """Starts and reaches the pods that have a network of their own, in either sandbox."""
 
-from __future__ import annotations
-
 import os
 import socket
 from typing import Any

@@ -8,8 +8,6 @@ It has its own /etc/machine-id, which is the `machineID` of its Node. /sys is th
 machine's interfaces. The machine's programs are there for `kubectl debug node/NAME` and `chroot /host`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -8,8 +8,6 @@ Irreversible: a shim is killed if its pid and start time match, and it refuses c
 exception to the rules, this acts on a failed read, also before the list of pods.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re
@@ -273,7 +271,7 @@ class ProcessDriver:
         """The state that the last shim of this directory has saved; None if the file is missing or damaged."""
         try:
             return latest(self._env.disk.read(Path(directory) / STATE_FILE))
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return None
 
     async def _kill_leftovers(self, directory: str) -> None:

@@ -1,7 +1,5 @@
 """Connections to pods that have the machine's network."""
 
-from __future__ import annotations
-
 import socket
 
 from kcore.env.net import connect_or_close

@@ -1,7 +1,5 @@
 """The drivers of a node, by the handler that a RuntimeClass names. Adding one is its module and a line here."""
 
-from __future__ import annotations
-
 from kcore.env import Env
 from knode.network.traced import AnyNetworks
 from knode.runtime.cgroups import Cgroups

@@ -4,8 +4,6 @@ Irreversible: a process is killed by its pid and start time through a pidfd, or 
 `/proc/PID/environ`.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import select

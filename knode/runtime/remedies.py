@@ -4,8 +4,6 @@ A remedy is one command, so that it also works after `sudo`, which would not rea
 Source: sysctl.d(5), apparmor.d(5), docker-run(1), podman-run(1).
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

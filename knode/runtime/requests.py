@@ -1,7 +1,5 @@
 """The parts of the requests to the zygote and the shim that depend on the node's user ids."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

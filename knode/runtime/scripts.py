@@ -4,8 +4,6 @@ A script comes from the pod's annotations `simulated.kubeling.dev/KEY`, or `KEY.
 docs/test/testing-your-operator.md lists the keys.
 """
 
-from __future__ import annotations
-
 import math
 import threading
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The agent's end of a shim: requests with answers, events in between, descriptors beside them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

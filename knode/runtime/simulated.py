@@ -3,8 +3,6 @@
 Thousands of such pods fit into one agent. Nothing survives the agent's process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """One attempt of a simulated container: it follows its script, and runs its function if it has one."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import os

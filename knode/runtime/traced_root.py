@@ -4,8 +4,6 @@ Nothing can be mounted there. The node's mounts are a table, by which the agent 
 those that lie inside its host paths.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

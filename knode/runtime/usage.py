@@ -5,8 +5,6 @@ child of the one that keeps the container's PID namespace. Where containers shar
 the environment says which container it belongs to.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 

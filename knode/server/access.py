@@ -5,10 +5,8 @@ authenticates a token and SubjectAccessReview authorizes `nodes/<subresource>`. 
 Source: pkg/kubelet/server/auth.go, pkg/kubelet/server/server.go InstallAuthFilter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import structlog
 from aiohttp import web
@@ -24,7 +22,6 @@ from knode.node.callers import User, certificate_user, has_expired
 from knode.node.config import NodeConfig
 from knode.node.revoked import Revocations
 
-T = TypeVar('T')
 log = structlog.get_logger('knode.access')
 
 API_SERVER_CLIENT = 'kube-apiserver-kubelet-client'
@@ -48,7 +45,7 @@ def subresources(path: str) -> tuple[str, ...]:
     return SUBRESOURCES.get(path.strip('/').partition('/')[0], ('proxy',))
 
 
-class _Answers(Generic[T]):
+class _Answers[T]:
     """A cache of review results that expire. The oldest entry is dropped when it is full."""
 
     def __init__(self, env: Env) -> None:

@@ -4,8 +4,6 @@
 TLS or authentication. Errors are plain text in the kubelet's words; the API server turns them into a Status.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

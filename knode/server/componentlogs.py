@@ -1,7 +1,5 @@
 """The log of a component that is shown as a mirror pod. All its runs append to one file of plain lines."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import mmap

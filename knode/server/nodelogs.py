@@ -5,8 +5,6 @@ under the names that they have on a Kubernetes node. `?query=kubelet` filters th
 Source: pkg/kubelet/kubelet_server_journal.go.
 """
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The kubelet API's routes for statistics and metrics."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Requests to the node's server, counted under the kubelet's names. Source: pkg/kubelet/server/metrics/metrics.go."""
 
-from __future__ import annotations
-
 from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
 from prometheus_client import Counter, Gauge, Histogram

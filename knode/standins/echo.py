@@ -1,7 +1,5 @@
 """Stand-ins for `http-echo` and `hello-app`: servers with a fixed answer, which tutorials use to show Services."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -5,8 +5,6 @@ A Python signal handler runs only when the main thread returns to the interprete
 No output is lost, because the servers flush each line.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from threading import Thread

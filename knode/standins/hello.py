@@ -5,8 +5,6 @@ standard library's HTTP server takes thirty milliseconds to import, in which the
 `/healthz` is answered but not logged.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Where the images of web servers keep their pages, and the first page of each."""
 
-from __future__ import annotations
-
 NGINX = (
     '/usr/share/nginx/html',
     b'<!DOCTYPE html>\n<html>\n<head>\n<title>Welcome to nginx!</title>\n</head>\n'

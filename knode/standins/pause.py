@@ -1,7 +1,5 @@
 """The `pause` image: does nothing until it gets a stop signal."""
 
-from __future__ import annotations
-
 import signal
 
 

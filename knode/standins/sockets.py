@@ -1,7 +1,5 @@
 """The sockets with which a stand-in answers at the addresses of its pod."""
 
-from __future__ import annotations
-
 import os
 import socket
 

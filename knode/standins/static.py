@@ -4,8 +4,6 @@ Where the kernel keeps ports below 1024 for root, it listens on 8080 and says so
 directory where its image has its pages, else a page of its own; access lines have the common log format.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

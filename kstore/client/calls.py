@@ -7,8 +7,6 @@ If a caller cancels a write, the client asks the member not to start or retry it
 but the state machine refuses it once a later write of the session has said that its result is no longer awaited.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Coroutine, Sequence

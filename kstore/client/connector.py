@@ -7,8 +7,6 @@ A store on this machine is quiescent while idle (see `kstore.raft.heartbeats`), 
 leaves a call unanswered, the client reads at the other members, which makes them notice a silent leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Attempts at several members overlap, as in "happy eyeballs" (RFC 8305). So a fro
 each attempt has all the time that a long link or a starved machine needs.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """The client's end of one connection: the hello, then frames, batched per event-loop iteration."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

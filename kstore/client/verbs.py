@@ -1,7 +1,5 @@
 """The public methods of the client: each builds a request and decodes its reply."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator, Sequence
 from typing import Any
 

@@ -5,8 +5,6 @@ so slow that the stream is full, the server is asked again from that revision; w
 revision.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

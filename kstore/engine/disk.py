@@ -13,8 +13,6 @@ also keeps freed pages from being reused (lmdb.h: "Caveats", `mdb_env_set_mapsiz
 the views are revoked and the map is doubled. The reader gets an error, and its next attempt has more room.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

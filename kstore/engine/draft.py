@@ -1,7 +1,5 @@
 """The records of a write that is not finished yet. Only that write sees them, and no flush or snapshot has them."""
 
-from __future__ import annotations
-
 from kstore.engine.layers import Engine, Layer, Leap, Records, Table, Visits, present
 from kstore.engine.longkeys import STORED_BYTES_MAX
 

@@ -6,8 +6,6 @@ cannot prove sound is judged by `lmdb.verify` and by a search for each row.
 A new file is written under `draft/` and then renamed, so a crash leaves the old file or the whole new one.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

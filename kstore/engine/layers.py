@@ -10,8 +10,6 @@ Keys of one table are unique and ordered bytewise; `longkeys.py` holds those tha
 All calls come from the event loop's thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from bisect import bisect_left, insort

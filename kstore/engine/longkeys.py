@@ -4,8 +4,6 @@ On disk each is a row of `Table.META` under a hash of its key. Their values are 
 users' values, and its keys are revisions.
 """
 
-from __future__ import annotations
-
 import hashlib
 from bisect import bisect_left, insort
 from collections.abc import Iterable, Iterator

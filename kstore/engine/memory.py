@@ -1,7 +1,5 @@
 """A backend in memory, for simulation and unit tests: a `SimulatedDisk` plays the disk and outlives the process."""
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 They have no checksums and no summary, and keep the applied index in `Table.META`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from kstore.engine.layers import Records, Table

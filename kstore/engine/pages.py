@@ -6,8 +6,6 @@ damaged: `files.py` gives any other file to the general checks, which take sever
 Source: `MDB_page`, `MDB_node`, `MDB_db` and `MDB_meta` in mdb.c. The invariants are those of `lmdb.verify`.
 """
 
-from __future__ import annotations
-
 import mmap
 import os
 import struct
@@ -88,7 +86,7 @@ def verified_digests(file: Path) -> dict[bytes, int] | None:
     with file.open('rb', buffering=0) as source:
         try:
             return _Walk(source.fileno()).digests()
-        except (_Unproven, struct.error):  # the latter: a record reaches beyond its page, or beyond the file
+        except _Unproven, struct.error:  # the latter: a record reaches beyond its page, or beyond the file
             return None
 
 

@@ -6,8 +6,6 @@ looks for, so the rows on both sides of a gap are verified too. For all else the
 with every batch, with the applied index and a digest of each table. Every scan of a whole table must add up to it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from struct import Struct

@@ -3,8 +3,6 @@
 Source: etcd 3.5, server/etcdserver/v3_server.go and apply_auth.go.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import secrets

@@ -5,8 +5,6 @@ simple tokens, it ends when it was not used for its time to live, and when its u
 each other's uses through `kstore.etcdapi.uses`. That takes time, so a token may last a tenth longer.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 from collections import Counter, OrderedDict

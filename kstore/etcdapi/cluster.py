@@ -6,8 +6,6 @@ A member that is added as a voter begins as a learner, and promotes itself once 
 Source: etcd's server/etcdserver/api/v3rpc/member.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable, Sequence

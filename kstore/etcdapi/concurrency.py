@@ -9,8 +9,6 @@ deletion compares the key's mod revision, and a call that finds its key in place
 Source: etcd's client/v3/concurrency; differs: there a late deletion releases the lock.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque

@@ -1,7 +1,5 @@
 """The state that all services of etcd's API share: the member, the header of responses, and background tasks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine, Hashable, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ is replicated as an empty one, which checks only its revision. The result tells 
 at which moment the range is read here. The same completes a result that was cut.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

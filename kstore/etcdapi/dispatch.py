@@ -3,8 +3,6 @@
 Source: etcd's server/etcdserver/api/v3rpc/interceptor.go and grpc.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The status that etcd would give for each error of the store."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kcore.etcd import errors

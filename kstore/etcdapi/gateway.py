@@ -4,8 +4,6 @@ A stream of requests is a sequence of JSON objects, and each response of a strea
 Source: the answers of etcd 3.5, and grpc-gateway's table of status codes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """etcd's KV service. Source of its semantics: etcd's server/etcdserver/v3_server.go and apply.go."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial

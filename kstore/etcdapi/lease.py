@@ -1,7 +1,5 @@
 """etcd's Lease service. Source of its semantics: etcd's server/etcdserver/api/v3rpc/lease.go."""
 
-from __future__ import annotations
-
 from collections import deque
 from functools import partial
 from operator import attrgetter

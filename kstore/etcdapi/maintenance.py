@@ -3,8 +3,6 @@
 Source: etcd's server/etcdserver/api/v3rpc/maintenance.go and server/mvcc/hash.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import hashlib

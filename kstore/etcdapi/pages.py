@@ -1,7 +1,5 @@
 """Answers to HTTP requests outside etcd's API. Each is a call too, so that it counts against the same limits."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,19 +1,15 @@
 """Hashes of passwords, as etcd stores them. bcrypt is slow by design, so it runs on threads."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Hashable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, TypeVar
+from typing import Any
 
 import bcrypt
 
 from kcore.network.grpc.status import Code, GrpcError
 from kstore.member.sharing import Places
-
-T = TypeVar('T')
 
 THREADS = 2
 WAITING_MAX = 256
@@ -50,6 +46,6 @@ class Passwords:
     def close(self) -> None:
         self._threads.shutdown(wait=False, cancel_futures=True)
 
-    async def _run(self, client: Hashable, function: Callable[..., T], *arguments: Any) -> T:
+    async def _run[T](self, client: Hashable, function: Callable[..., T], *arguments: Any) -> T:
         async with self._places.taken_by(client):
             return await asyncio.get_running_loop().run_in_executor(self._threads, function, *arguments)

@@ -3,8 +3,6 @@
 Source: etcd's server/etcdserver/api/etcdhttp/health.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 

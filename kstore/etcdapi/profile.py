@@ -3,8 +3,6 @@
 Source: github.com/google/pprof, proto/profile.proto.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import signal

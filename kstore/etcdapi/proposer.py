@@ -4,8 +4,6 @@ etcd's clients number no requests, so the member numbers them, in a session of i
 router can then repeat a write whose outcome is unknown, where etcd answers with an error.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Hashable, Sequence

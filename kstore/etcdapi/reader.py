@@ -4,8 +4,6 @@ etcd answers a range of any length with one message. A long one is read here in 
 other requests are served in between.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

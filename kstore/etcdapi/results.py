@@ -4,8 +4,6 @@ Every member keeps a write's result in the proposer's session until it is answer
 result. So writes wait while the results of those in flight may be large.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The handlers of etcd's methods, by the names of `kcore.etcd.methods`."""
 
-from __future__ import annotations
-
 from kstore.etcdapi.auth import AuthService
 from kstore.etcdapi.cluster import Cluster
 from kstore.etcdapi.concurrency import Concurrency

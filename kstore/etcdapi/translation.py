@@ -3,8 +3,6 @@
 A request is checked as etcd checks it, and in the same order. Source: etcd's server/etcdserver/api/v3rpc/key.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

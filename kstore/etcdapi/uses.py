@@ -4,8 +4,6 @@ Each member records a hash of each token that it has lately seen, and the time. 
 its login is never recorded. The record is the profile of an id that no member can have.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Collection, Coroutine

@@ -1,7 +1,5 @@
 """etcd's Watch service: the requests of one stream. Source: etcd's server/etcdserver/api/v3rpc/watch.go."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

@@ -6,8 +6,6 @@ Nothing is buffered for a client that does not read: its watchers note where the
 there when it reads again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import deque

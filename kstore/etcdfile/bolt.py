@@ -6,8 +6,6 @@ A page has a header, a table of elements, and then their keys and values. It may
 Source: go.etcd.io/bbolt, internal/common. PyPI has no maintained library for the format.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Generator, Iterable, Iterator, Mapping
 from struct import Struct

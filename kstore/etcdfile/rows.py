@@ -3,8 +3,6 @@
 Source: etcd's server/mvcc (revision.go, kvstore.go), server/lease/lessor.go and server/auth/store.go.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterable, Iterator

@@ -7,8 +7,6 @@ asking for the hash. So only the process that listens at that address can act as
 A member that has missed a join refuses the newcomer until it has caught up, or until its `--peers` names the newcomer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import hmac

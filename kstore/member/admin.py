@@ -9,8 +9,6 @@ Each request first passes the read barrier: a deposed leader would answer from a
 Irreversible: a member is removed by a committed entry, and only if the remaining voters that answer now are a quorum.
 """
 
-from __future__ import annotations
-
 import reprlib
 from collections.abc import Callable, Mapping
 from functools import partial

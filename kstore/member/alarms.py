@@ -4,8 +4,6 @@ A member raises and clears its own (see `kstore.member.space` and `kstore.member
 raises with `Action.ALARM` are replicated, and stay until they are disarmed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from kstore.errors import StoreError

@@ -1,7 +1,5 @@
 """Serves backups. A client pulls one chunk at a time, so a slow reader costs one chunk of memory."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncGenerator, Callable
 from functools import partial
 from typing import Any, cast
@@ -102,10 +100,10 @@ class Backups:
 class _Backup:
     def __init__(self, chunks: Any, end: Callable[[], None]) -> None:
         self.end = end
-        self.chunks = cast('AsyncGenerator[bytes, None]', chunks)
+        self.chunks = cast('AsyncGenerator[bytes]', chunks)
         self.next = 0
         self.busy = False
 
 
-async def _close(chunks: AsyncGenerator[bytes, None]) -> None:
+async def _close(chunks: AsyncGenerator[bytes]) -> None:
     await chunks.aclose()

@@ -3,8 +3,6 @@
 Callers are batched into one `Node.read_index` round at a time. A failed round is repeated until their deadlines.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

@@ -4,8 +4,6 @@ Invalid bytes close the connection, and the reason is logged. While a client doe
 its range reads wait, and its watches fall back to history (see kstore.member.watching). That bounds its buffer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

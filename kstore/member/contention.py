@@ -11,8 +11,6 @@ dozens of such steps.
 A command marked as a retry is always proposed: its first attempt may be the swap that made its compare fail.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Why a member and a peer refuse each other, for reports. `kstore.member.histories` decides, and never reads this."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Any
 

@@ -18,8 +18,6 @@ A conflict or an accusation does not say whose directory is the wrong one, so no
 Only the answer to a hello is believed, because it comes from the peer's known address. Anyone can send a hello.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Serves requests (tickets) at the leader. A write is checked for space, queued if contended, and proposed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -11,8 +11,6 @@ renews without proof until it steps down.
 Irreversible: a lease expires, with its keys, by the leader's monotonic clock and through a committed entry.
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 from collections.abc import Sequence

@@ -6,8 +6,6 @@ heartbeat, which would hide a stalled main link. Nothing depends on a lease link
 The frames are those of forwarded requests, with a guard that marks them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

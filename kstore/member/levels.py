@@ -6,8 +6,6 @@ and then passes it on: `Outdated` tells the client to send the command again.
 A member tells its level in its hello. That stays true while it is down, because no earlier program opens its data.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any

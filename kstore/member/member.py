@@ -3,8 +3,6 @@
 `kstore.server` puts it on a socket and a disk; tests put several into one process.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Iterable, Sequence

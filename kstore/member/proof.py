@@ -7,8 +7,6 @@ A round also covers the renewals in the PROOF_S after it began. A successor is e
 need only add PROOF_S to every lease, and revoke none in its first PROOF_S.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field

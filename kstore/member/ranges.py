@@ -1,7 +1,5 @@
 """Serves the range reads of the native protocol. A long one is read in steps, between other work."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from functools import partial

@@ -7,8 +7,6 @@ The log does not record that its last batch was committed, so that batch needs a
 one. This member waits only briefly, because an operator needs its status most when there is no quorum.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from kstore.replication.node import Node

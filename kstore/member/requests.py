@@ -1,7 +1,5 @@
 """The requests of clients: one handler per operation checks the arguments and passes the request on."""
 
-from __future__ import annotations
-
 import reprlib
 from collections.abc import Callable, Container
 from dataclasses import dataclass

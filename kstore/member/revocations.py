@@ -4,8 +4,6 @@ Another member may have applied such an entry already, so the leader must not co
 own state. Only a lease renewal searches the log, so the search adds no cost to writes.
 """
 
-from __future__ import annotations
-
 import sys
 
 from kstore.command import Action, Command

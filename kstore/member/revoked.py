@@ -1,7 +1,5 @@
 """Keeps a cluster's removed machines from its store. The list is a key of the store, so every member has the same."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import orjson

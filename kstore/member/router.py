@@ -6,8 +6,6 @@ Only the member that has the client's connection knows whether the client still 
 new leader, and it tells the leader when the client gives up.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict, deque
 from collections.abc import Hashable, Sequence

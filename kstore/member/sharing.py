@@ -3,19 +3,14 @@
 A client is a connection, of either protocol.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter, OrderedDict, deque
 from collections.abc import AsyncIterator, Callable, Hashable
-from typing import Generic, TypeVar
 
 from kcore.pacing import SHARED_ROWS_MIN
 from kcore.steps import TURN_ROWS, SteppedJob
 from kstore.errors import Overloaded
-
-T = TypeVar('T')
 
 LONG_READS_MAX = 4
 """The reads that need several iterations and run at a time. One client gets half of these places."""
@@ -23,7 +18,7 @@ WAITING_READS_MAX = 10_000
 """The reads of one client that may wait for their first step, and as many for a place among the long ones."""
 
 
-class FairQueue(Generic[T]):
+class FairQueue[T]:
     """A queue for each client. The clients take turns."""
 
     def __init__(self) -> None:
@@ -93,7 +88,7 @@ class ReadTurns:
         else:
             raise Overloaded(f'more than {WAITING_READS_MAX} reads of one connection are waiting')
 
-    def advance(self, job: SteppedJob[T]) -> bool:
+    def advance[T](self, job: SteppedJob[T]) -> bool:
         """Take the first step of a read, and return whether it is done."""
         is_done = job.advance()
         self._cost += job.cost

@@ -6,8 +6,6 @@
 Each step has a time limit, and ends early if too few members are left to complete it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

@@ -7,8 +7,6 @@ In both cases puts and lease grants are refused with NoSpace. Reads, deletes, co
 because they are needed to free space. Each member checks its own tables, and the leader's result decides.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -101,7 +99,7 @@ def grows(data: bytes) -> bool:
             return False
         if command.action == Action.TXN:
             return _puts(command.arguments[1:3])
-    except (StoreError, TypeError, LookupError, RecursionError):
+    except StoreError, TypeError, LookupError, RecursionError:
         return False  # the state machine reports malformed commands
     return command.action in (Action.PUT, Action.GRANT)
 

@@ -7,8 +7,6 @@ A ticket that had to wait is dropped if its client has given up meanwhile. That 
 could undo its newer ones: a late deletion would release a lock that it has acquired again.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable, Hashable

@@ -5,8 +5,6 @@ a trouble only once it has lasted: when it begins, at intervals, and when it end
 for a trouble that comes and goes.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Irreversible: old revisions are compacted by a committed entry with an explicit 
 the quota, or at a client's request.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from typing import NoReturn

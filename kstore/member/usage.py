@@ -3,8 +3,6 @@
 Keys are counted on request, one slice at a time, so that other requests go on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -7,8 +7,6 @@ is wrong, so it stops serving clients and logs why. The operator then compares a
 Source: etcd's corruption check (server/etcdserver/corrupt.go), which is off by default there.
 """
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from typing import Any, NoReturn

@@ -6,8 +6,6 @@ subscriptions fall behind, remember where, and are pumped from history once the 
 resumed.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

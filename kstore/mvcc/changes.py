@@ -4,8 +4,6 @@ As a list they would be a million objects. The garbage collector would walk them
 in one piece of about 100 ms for which no other work runs.
 """
 
-from __future__ import annotations
-
 import struct
 from array import array
 from collections.abc import Iterable, Sequence

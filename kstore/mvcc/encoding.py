@@ -1,7 +1,5 @@
 """Encodes the events of watches as frames of the native protocol. `kstore.mvcc.watch` distributes them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple

@@ -7,15 +7,11 @@ counter, so that a simulation replays exactly.
 Sources: Cormen et al., "Introduction to Algorithms", 14.3; Seidel and Aragon, "Randomized Search Trees".
 """
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from kstore.model import NO_END
-
-T = TypeVar('T')
 
 
 class _Infinity:
@@ -32,7 +28,7 @@ _INFINITY = _Infinity()
 
 
 @dataclass(eq=False, slots=True)
-class _Node(Generic[T]):
+class _Node[T]:
     item: T
     start: bytes
     end: Any
@@ -60,7 +56,7 @@ class _Node(Generic[T]):
         return self
 
 
-class Intervals(Generic[T]):
+class Intervals[T]:
     """A set of items, each with a half-open range of keys. An end of NO_END means that the range has none."""
 
     def __init__(self) -> None:
@@ -94,7 +90,7 @@ class Intervals(Generic[T]):
         return found
 
 
-def _insert(tree: _Node[T] | None, node: _Node[T]) -> _Node[T]:
+def _insert[T](tree: _Node[T] | None, node: _Node[T]) -> _Node[T]:
     if tree is None or node.priority > tree.priority:
         return node.with_children(*_split(tree, node))
     if node.precedes(tree):
@@ -102,7 +98,7 @@ def _insert(tree: _Node[T] | None, node: _Node[T]) -> _Node[T]:
     return tree.with_children(tree.left, _insert(tree.right, node))
 
 
-def _delete(tree: _Node[T] | None, node: _Node[T]) -> _Node[T] | None:
+def _delete[T](tree: _Node[T] | None, node: _Node[T]) -> _Node[T] | None:
     assert tree is not None, 'the node is in the tree'
     if tree is node:
         return _join(tree.left, tree.right)
@@ -111,7 +107,7 @@ def _delete(tree: _Node[T] | None, node: _Node[T]) -> _Node[T] | None:
     return tree.with_children(tree.left, _delete(tree.right, node))
 
 
-def _split(tree: _Node[T] | None, at: _Node[T]) -> tuple[_Node[T] | None, _Node[T] | None]:
+def _split[T](tree: _Node[T] | None, at: _Node[T]) -> tuple[_Node[T] | None, _Node[T] | None]:
     """Divide a tree into the nodes before `at`, and those after it."""
     if tree is None:
         return None, None
@@ -122,7 +118,7 @@ def _split(tree: _Node[T] | None, at: _Node[T]) -> tuple[_Node[T] | None, _Node[
     return before, tree.with_children(after, tree.right)
 
 
-def _join(before: _Node[T] | None, after: _Node[T] | None) -> _Node[T] | None:
+def _join[T](before: _Node[T] | None, after: _Node[T] | None) -> _Node[T] | None:
     """Join two trees, of which the first has only nodes that precede those of the second."""
     if before is None or after is None:
         return before or after

@@ -16,8 +16,6 @@ lease's TTL, a leader makes *early checkpoints* of that lease after 1, 2, 4, ...
 Source: etcd server/lease/lessor.go; differs: etcd restarts TTLs in full unless checkpoints are switched on.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 from collections.abc import Iterable

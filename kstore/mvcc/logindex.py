@@ -4,8 +4,6 @@ The first watch scans a stretch of the log, and leaves its keys here in sorted o
 changes in that stretch by a binary search. Stretches that are no longer used are dropped.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The parsers take the store's `level` (see `kstore.wire.LEVEL`). At level 1 they 
 Source: etcd 3.5, server/etcdserver/api/v3rpc/key.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """A set of keys, kept as the fewest ranges: what a transaction deletes, or what a user may read."""
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 
 from kstore.model import NO_END

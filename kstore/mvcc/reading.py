@@ -4,8 +4,6 @@ The count covers the whole range: see `RangeScan.count`. Values are read only fo
 The state machine uses this too, so a result must be the same, byte for byte, in every release.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections import deque
 from collections.abc import Iterator

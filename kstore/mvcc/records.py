@@ -1,7 +1,5 @@
 """The formats of the rows that hold keys and their versions. They are part of the tables on disk and of snapshots."""
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """An index of the changes of a large write, in which each watch finds its own without looking at the others."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from itertools import pairwise

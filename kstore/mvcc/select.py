@@ -1,7 +1,5 @@
 """Filtering and sorting of ranges, and quick reads of packed key-values."""
 
-from __future__ import annotations
-
 from kstore.errors import BadRequest
 from kstore.model import RangeQuery, SortOrder, SortTarget
 from kstore.mvcc.records import VersionPlace

@@ -9,8 +9,6 @@ The stored key-value is already in wire form, `[key, value, create, mod, version
 Semantics: etcd's, see api/etcdserverpb/rpc.proto and server/storage/mvcc there.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 from collections.abc import Iterator

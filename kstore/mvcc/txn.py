@@ -7,8 +7,6 @@ sub-revision). The compares of nested transactions see the state before any writ
 Source: etcd 3.5, server/etcdserver/apply.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any

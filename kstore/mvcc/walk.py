@@ -1,7 +1,5 @@
 """Goes through the keys of a range as they were at one moment, a batch at a time, while the store goes on writing."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterator
 from itertools import islice

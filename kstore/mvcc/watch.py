@@ -12,8 +12,6 @@ long as the sending takes, so events wait for little but each other. It grows wi
 frame, which makes it proportional to their rate. An event that comes after the delay leaves at once.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The types of the verbs' arguments. Each raises ArgumentTypeError, which argparse reports with the argument's name."""
 
-from __future__ import annotations
-
 import argparse
 import math
 

@@ -9,8 +9,6 @@ holds. Neither is to be run on the directory of a running member.
 `summarize` and `restore` also take a snapshot of etcd (see `kstore.etcdfile`).
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import shutil

@@ -3,8 +3,6 @@
 Every failure is one line on standard error and exit code 1; wrong usage is exit code 2.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os
@@ -153,7 +151,7 @@ def _compare(words: Sequence[str]) -> list[Any]:
         what = Target[target.upper()]
         operand_ = os.fsencode(operand) if what is Target.VALUE else arguments.whole(operand)
         return [os.fsencode(key), None, int(what), int(relations[relation]), operand_]
-    except (KeyError, ValueError, argparse.ArgumentTypeError):
+    except KeyError, ValueError, argparse.ArgumentTypeError:
         raise UsageError(f'--if {" ".join(words)}: wants KEY version|create|mod|value|lease =|!=|<|> OPERAND') from None
 
 

@@ -1,7 +1,5 @@
 """The verbs of the command line that look after a cluster: members, leadership, backups, disasters."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import math

@@ -1,7 +1,5 @@
 """What the command line prints: rows as a table for people, or one JSON object a line for programs."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Builds the leader's appends to its followers, as far as the `Progress` of each allows."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol

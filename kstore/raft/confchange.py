@@ -7,8 +7,6 @@ voter that becomes a learner keeps its old vote until the joint phase ends; it w
 Rules and corner cases follow etcd's raft (`confchange/confchange.go`), so that its test tables apply.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """The settings of one member's Raft core."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from kstore.raft.messages import NO_ONE

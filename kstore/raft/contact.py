@@ -7,8 +7,6 @@ A heartbeat also measures the round trip. After a lost packet a connection stall
 stretches the election timeout (`RaftConfig.timeout_ticks`).
 """
 
-from __future__ import annotations
-
 from kstore.raft.config import RaftConfig
 from kstore.raft.messages import Heartbeat
 

@@ -12,8 +12,6 @@ The assertions in this package check only a member's own bookkeeping, because a 
 or a damaged disk can cause is ignored, or raises LogCorrupt.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Why the core refuses a request. None of these harms the log; each says what the caller may do next."""
 
-from __future__ import annotations
-
 
 class RaftError(Exception):
     """Base of everything this package raises on purpose."""

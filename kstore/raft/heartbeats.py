@@ -7,8 +7,6 @@ election starts, never which answers count.
 Source: the quiescence of idle ranges in CockroachDB; differs: here it ends by itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from kstore.raft.config import TIMEOUT_ROUND_TRIPS, RaftConfig

@@ -14,8 +14,6 @@ Irreversible: `RaftLog.merge` cuts the log's end where the current leader's entr
 never cut: the member stops.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kstore.raft.errors import Compacted, LogCorrupt, differing_history

@@ -3,8 +3,6 @@
 Raft itself never needs that. It assumes that no disk forgets, and an emptied or restored directory does.
 """
 
-from __future__ import annotations
-
 import zlib
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ unpacking cost what a tuple costs. An entry or a message on the wire is therefor
 (`from_wire`) checks, because the bytes come from outside.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from enum import IntEnum
 from itertools import repeat

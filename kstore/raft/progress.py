@@ -9,8 +9,6 @@ snapshot is in or has failed.
       └─ entries compacted ─► snapshot ──accepted or failed──► probe
 """
 
-from __future__ import annotations
-
 from collections import deque
 from enum import Enum
 

@@ -4,8 +4,6 @@ In joint consensus (thesis §4.3) the old and the new majority must both agree, 
 the two halves. An empty half agrees to everything, which makes "not joint" need no special case.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from enum import Enum

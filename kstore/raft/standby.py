@@ -3,8 +3,6 @@
 The choice affects only when messages are sent, never which answers count. See docs/decisions/0011.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kstore.raft.messages import ConfState

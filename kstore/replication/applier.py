@@ -1,7 +1,5 @@
 """The end of a write: apply committed entries to the state machine and give each proposer its result."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

@@ -6,8 +6,6 @@ follower would need another one, and so on for ever.
 The files are not synced, and a start deletes them. Losing them costs only a snapshot, so any error drops the backlog.
 """
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from bisect import bisect_right

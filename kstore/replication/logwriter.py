@@ -10,8 +10,6 @@ disk is full or stays slow hands over to a member whose disk is ahead. A failed 
 Irreversible: a write is acknowledged once a quorum and the leader have synced it, in the leader's term.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

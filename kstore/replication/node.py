@@ -9,8 +9,6 @@ Messages, proposals and reads are queued. `Node._iterate` feeds them to the core
 The core reports an entry as committed only after the local disk has confirmed it, so it can be applied at once.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from functools import partial

@@ -4,8 +4,6 @@ Raft messages may be lost, so a link that is down or full drops them. Forwarded 
 (`on_down`), and the router retries them.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The interfaces of a `Node`: its state machine, its transport, its configuration and its status."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

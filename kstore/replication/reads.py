@@ -5,8 +5,6 @@ An unanswered round is asked again under the same token, since on a slow link th
 later read ever joins a token, because the answer might be older than that read.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 

@@ -1,7 +1,5 @@
 """A node's start: read the log, finish an interrupted snapshot install, and check that log and state fit together."""
 
-from __future__ import annotations
-
 import asyncio
 
 import structlog

@@ -7,8 +7,6 @@ Irreversible: the log is compacted only as far as the tables hold it durably (`d
 synced before a segment is deleted. The backlog is dropped if no live follower needs it, or it is too large.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kstore.raft.core import RaftCore

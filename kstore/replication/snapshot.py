@@ -9,14 +9,11 @@ Received chunks are kept as files beside the log: `<index>-<n>.chunk` (CRC-32 an
 finish the work from them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
-from typing import TypeVar
 
 import msgpack
 import structlog
@@ -28,7 +25,6 @@ from kstore.raft.messages import Message, MessageType, SnapshotMeta
 
 log = structlog.get_logger('kstore.snapshot')
 
-T = TypeVar('T')
 
 WINDOW = 4
 """The most chunks that are sent but not acknowledged. A receiver drops chunks that come out of order."""
@@ -54,7 +50,7 @@ class SnapshotFiles:
         self._directory = directory
         self.disk = disk
 
-    async def offload(self, call: Callable[..., T], *arguments: object) -> T:
+    async def offload[T](self, call: Callable[..., T], *arguments: object) -> T:
         """Run a method off the event loop, and wait for as long as no descriptor is free. Raises OSError."""
         while True:
             try:

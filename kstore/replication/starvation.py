@@ -4,8 +4,6 @@ A starved leader sends its heartbeats late, and an election would only bring ano
 stretches the election timeout as a long link does: see `HeartbeatTimer.schedule_next`.
 """
 
-from __future__ import annotations
-
 from kcore.env import Env
 
 SAMPLE_S = 0.25

@@ -1,7 +1,5 @@
 """Describes a running node: its position, its peers, and what keeps it from following the store."""
 
-from __future__ import annotations
-
 from kstore.raft.core import RaftCore
 from kstore.replication.logwriter import HUNG_SYNC_S, LogWriter
 from kstore.replication.ports import NodeStatus, PeerStatus

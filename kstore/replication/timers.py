@@ -5,8 +5,6 @@ wakes up. Each heartbeat moves a follower's timer, so that the timer never fires
 process counts only the ticks that it meant to sleep through: a stall of the whole machine therefore causes no election.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 `/metrics` has the total of each phase. Without the flag no traces are made.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import IntEnum
 from typing import Any

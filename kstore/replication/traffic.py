@@ -8,8 +8,6 @@ beyond the commit index, and the log lacks its last entry. A restart repeats an 
 deleted once the state holds it and the log's mark is synced, or if the log had its last entry already.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence

@@ -33,8 +33,6 @@ Irreversible: `Wal.open` cuts a torn tail, and `Wal.write` a batch that did not 
 sync, of which nothing was acknowledged.
 """
 
-from __future__ import annotations
-
 import errno
 import struct
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The TLS of a member's client and peer URLs, from etcd's flags."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterable
 from datetime import timedelta

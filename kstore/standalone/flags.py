@@ -1,7 +1,5 @@
 """The flags of etcd that this store supports, and the settings of a member that follow from them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@ etcd's flags name none of this. It follows from the `--initial-*` flags at the f
 joined. The data directory then keeps it, and those flags are ignored.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence

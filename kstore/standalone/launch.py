@@ -1,7 +1,5 @@
 """Starts a member from etcd's flags."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """A member's own part in the membership: it publishes its name and URLs, takes its vote, and ends once removed."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Any, NoReturn

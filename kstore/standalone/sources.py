@@ -3,8 +3,6 @@
 Source: etcd's server/etcdmain/config.go and etcd.conf.yml.sample.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any

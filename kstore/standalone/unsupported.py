@@ -4,8 +4,6 @@ Such a setting is ignored with a warning, unless that would cost safety or data.
 Source: etcd's server/embed/config.go and server/etcdmain/config.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 FIXED = {

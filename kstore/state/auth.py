@@ -4,8 +4,6 @@ Each user and each role is a row of `Table.META`. A store that never had one has
 Source of the rules, the revision and the texts: etcd 3.5, server/auth/store.go and server/etcdserver/apply_auth.go.
 """
 
-from __future__ import annotations
-
 import zlib
 from bisect import bisect_left
 from collections.abc import Callable, Iterable
@@ -209,7 +207,7 @@ class Auth:
     def change(self, verb: Any, *arguments: Any) -> None:
         """Apply the arguments of `Action.AUTH`. Raises BadRequest, Denied."""
         method, *types = _CHANGES.get(verb, (None,)) if isinstance(verb, str) else (None,)
-        if method is None or len(arguments) != len(types) or not all(map(isinstance, arguments, types)):
+        if method is None or len(arguments) != len(types) or not all(map(isinstance, arguments, types, strict=False)):
             raise BadRequest('malformed change of auth')
         method(self, *arguments)
 

@@ -11,8 +11,6 @@ The Raft log makes an entry durable. The tables follow with `flush`, which write
 like etcd's consistent index (see kstore.engine.layers). A snapshot is those tables as a stream of framed records.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import zlib

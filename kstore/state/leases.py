@@ -1,7 +1,5 @@
 """The commands of the state machine that grant, end and checkpoint leases."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any

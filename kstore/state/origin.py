@@ -4,8 +4,6 @@ Both have the same name, member ids and addresses, and their logs go on from the
 Members of different origins therefore refuse each other (`kstore.member.histories`).
 """
 
-from __future__ import annotations
-
 from kstore.engine.layers import Table
 from kstore.state.fsm import StoreFsm
 

@@ -7,8 +7,6 @@ dropped. A repeated request gets the result of its first run. A retry from a cli
 Everything here depends only on the sequence of applied entries, so it is equal on all members.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict, deque
 from dataclasses import dataclass, field
 

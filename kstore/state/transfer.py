@@ -1,7 +1,5 @@
 """A store's contents apart from its tables: for moving them from another store into ours, and back."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field

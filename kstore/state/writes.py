@@ -4,13 +4,11 @@ Such a write runs in steps on a draft of the store, and its last step commits th
 snapshots see the state before it. No other command is applied meanwhile, so the pauses cannot change its result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import structlog
 
-from kcore.steps import PAUSE, Steps, T
+from kcore.steps import PAUSE, Steps
 from kstore.engine.draft import Draft
 from kstore.engine.layers import Engine
 from kstore.mvcc.changes import Changes, PackedChanges
@@ -34,7 +32,7 @@ class LongWrites:
         self.prepare: Callable[[Store, Sequence[Change]], Steps[None]] | None = None
         """Gets the draft and the changes of a large write before its commit: see `WatchHub.prepare_large_write`."""
 
-    def run(self, write: Callable[[Store, Changes], Steps[T]]) -> Steps[T]:
+    def run[T](self, write: Callable[[Store, Changes], Steps[T]]) -> Steps[T]:
         """Run a write atomically. It gets the store to change, and a list for its changes."""
         tables = Draft(self._engine)
         draft = self._store.over(tables)

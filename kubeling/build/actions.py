@@ -3,8 +3,6 @@
 Source: convert_copy.go, convert_runmount.go and convert_secrets.go in BuildKit's frontend/dockerfile/dockerfile2llb.
 """
 
-from __future__ import annotations
-
 import csv
 import posixpath
 import re

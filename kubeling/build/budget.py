@@ -4,8 +4,6 @@ Work is counted and not timed, so a Dockerfile is refused on every machine or on
 copied or kept. All other work is converted to what it costs beside that.
 """
 
-from __future__ import annotations
-
 from kubeling.build.errors import BuildError
 
 WORK_MAX = 64_000_000

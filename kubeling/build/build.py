@@ -5,8 +5,6 @@ reads. That of a RUN also covers its platform, its network and the names of --ad
 Source: `CacheMap` in BuildKit's solver/llbsolver/ops, and `CacheKey` in its source/http.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

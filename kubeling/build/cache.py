@@ -15,8 +15,6 @@ Records have checksums, a blob is compared with its digest before it is read, an
 Irreversible: trimming holds the exclusive lock, and removes the least recently used entries.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import json
@@ -144,7 +142,7 @@ class BuildCache:
     def read(self, path: Path) -> dict[str, Any]:
         try:
             return read_state(self.env.disk, path)
-        except (FileNotFoundError, Damaged):
+        except FileNotFoundError, Damaged:
             return {}
 
     def write(self, path: Path, fact: dict[str, Any]) -> None:

@@ -1,7 +1,5 @@
 """The directories behind `RUN --mount=type=cache`, which are entries of the builder's cache."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Chooses the sandbox of a build, by trying a RUN in it."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

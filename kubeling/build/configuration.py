@@ -3,8 +3,6 @@
 Source: the image specifications of OCI and Docker; BuildKit's frontend/dockerfile/dockerfile2llb/convert.go.
 """
 
-from __future__ import annotations
-
 import re
 import signal
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Finds and reads the Dockerfile and the `.dockerignore` of a context. A link among them must stay inside it."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

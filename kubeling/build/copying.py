@@ -3,8 +3,6 @@
 Source: tonistiigi/fsutil copy/copy.go; BuildKit's solver/llbsolver/file.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

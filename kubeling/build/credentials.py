@@ -1,7 +1,5 @@
 """Recognises by their content the files in which kctl writes keys or Secrets, so that a build can warn of them."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator, Mapping

@@ -1,7 +1,5 @@
 """Local images as `docker image inspect` and `docker images` show them. Source: the Docker Engine API, ImageInspect."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from fnmatch import fnmatchcase
@@ -83,7 +81,7 @@ def _labels(image: Image) -> Obj:
 def _created(image: Image) -> datetime:
     try:
         return datetime.fromisoformat(str(image.document.get('created'))).astimezone(UTC)
-    except (ValueError, OverflowError):  # the field is optional
+    except ValueError, OverflowError:  # the field is optional
         return datetime.fromtimestamp(0, UTC)
 
 

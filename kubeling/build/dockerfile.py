@@ -3,8 +3,6 @@
 Source: BuildKit's Dockerfile reference, and its frontend/dockerfile/parser and instructions.
 """
 
-from __future__ import annotations
-
 import codecs
 import json
 import re
@@ -301,7 +299,7 @@ def _from(words: list[str]) -> list[str]:
 def _json(text: str) -> list[str] | None:
     try:
         found = json.loads(text) if text.startswith('[') else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if found is None:
         return None

@@ -1,7 +1,5 @@
 """Failures of a build."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

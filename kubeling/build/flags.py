@@ -3,8 +3,6 @@
 Source: Docker's manual of `docker buildx build`; buildx's commands/build.go and store/storeutil.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Sequence
@@ -88,7 +86,7 @@ def _configured_proxies(env: Env) -> dict[str, str]:
     path = Path(os.environ.get('DOCKER_CONFIG') or Path.home() / '.docker', 'config.json')
     try:
         config = manifests.decode_document(env.disk.read(path), 'file')
-    except (OSError, ImageError):
+    except OSError, ImageError:
         return {}
     default = manifests.object_at(manifests.object_at(config, 'proxies'), 'default')
     return {name: str(default[key]) for name, key in PROXIES.items() if default.get(key)}

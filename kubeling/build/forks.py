@@ -3,8 +3,6 @@
 A child ends with its parent, and its mounts end with it. So a build that is killed leaves only files.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Iterator

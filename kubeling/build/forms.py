@@ -3,8 +3,6 @@
 Use a form only in a child process, because the first one mounts and changes the root directory.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 import sys

@@ -1,7 +1,5 @@
 """Advice for steps that fail with a message that does not name the cause."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 

@@ -3,8 +3,6 @@
 Source: the OCI image specification; Docker's image specification 1.2 for manifest.json.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import tarfile
@@ -191,7 +189,7 @@ def documents(cache: BuildCache, named: Mapping[Image, Sequence[Reference]]) -> 
     Each comes after those that it names.
     """
     blobs: dict[str, bytes] = {}
-    index = []
+    index: list[dict[str, object]] = []
     for_docker = []
     for image, names in named.items():
         text = manifest(cache, image)

@@ -3,8 +3,6 @@
 Source: the OCI layer format.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os
@@ -178,7 +176,7 @@ def walk(top: str) -> Iterator[tuple[str, os.stat_result]]:
         try:
             found = os.lstat(f'{top}/{name}')
             inside = sorted(os.listdir(f'{top}/{name}'), reverse=True) if stat.S_ISDIR(found.st_mode) else ()
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
         waiting += (os.path.join(name, base) for base in inside)
         if name:

@@ -3,8 +3,6 @@
 Source: Docker's manual of `docker login`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """The value of `--chmod`: an octal number, or symbolic clauses such as `u=rwX,go=rX`. Source: chmod(1)."""
 
-from __future__ import annotations
-
 import re
 import stat
 

@@ -4,8 +4,6 @@ The container builds a router and its own link with the node's code. A fork that
 router's sockets, and makes each connection and flow anew from there.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

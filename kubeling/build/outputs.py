@@ -1,7 +1,5 @@
 """The values of `--output`. Source: Docker's manual, "Exporters"; `CreateExports` in buildx's build/opt.go."""
 
-from __future__ import annotations
-
 import os
 import sys
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 They are matched by RE2, whose time is linear in the name. Source: Go's path/filepath.Match, moby/patternmatcher.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Callable, Iterable

@@ -4,8 +4,6 @@ Nothing runs here, so every mistake in the Dockerfile is found before the first 
 Source: BuildKit's frontend/dockerfile/dockerfile2llb/convert.go.
 """
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence

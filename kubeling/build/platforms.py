@@ -1,17 +1,13 @@
 """The platform of an image: a processor and its variant, on Linux. Source: containerd/platforms."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from kcore.meta.objects import Obj
 from knode.images.registry import manifests
 from kubeling.build.errors import BuildError
-
-T = TypeVar('T')
 
 PROCESSORS = ('386', 'amd64', 'arm', 'arm64', 'loong64', 'mips64', 'mips64le', 'ppc64', 'ppc64le', 'riscv64', 's390x')
 """The processors that may be named without `linux/`."""
@@ -84,7 +80,7 @@ class Platform(NamedTuple):
         found = _NUMBERED.fullmatch(self.variant or _IMPLIED.get(self.architecture, ''))
         return (int(found[1]), int(found[2] or 0)) if found else ()
 
-    def best(self, candidates: Iterable[tuple[Platform, T]]) -> T | None:
+    def best[T](self, candidates: Iterable[tuple[Platform, T]]) -> T | None:
         """The candidate with the newest variant that this platform runs; None if none is for this processor.
 
         Raises BuildError if those for this processor all need a newer variant.

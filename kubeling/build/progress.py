@@ -1,7 +1,5 @@
 """Shows a build's steps and the output of its commands."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -3,8 +3,6 @@
 Source: the OCI distribution specification.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import zlib
@@ -13,7 +11,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from email.utils import parsedate_to_datetime
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import structlog
 from yarl import URL
@@ -50,7 +48,6 @@ from kubeling.build.progress import Progress
 GZIP_LEVEL = 4
 ASKING_S = 10.0
 """How long a build waits to learn whether a tag has moved, before it takes the image in its cache."""
-T = TypeVar('T')
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +90,7 @@ class Remote:
         except ValueError as e:
             raise BuildError(f'{name.host} or its mirror is not a valid address: {e}') from e
 
-    async def _from_first(self, name: Reference, ask: Callable[[Repository], Awaitable[T]], failure: str) -> T:
+    async def _from_first[T](self, name: Reference, ask: Callable[[Repository], Awaitable[T]], failure: str) -> T:
         """Ask the mirrors and then the registry, and return the first answer. failure: the prefix of an error."""
         refused = ''
         unreachable = ''

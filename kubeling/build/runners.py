@@ -3,8 +3,6 @@
 A runner leaves the command's changes in the container's upper directory, and no process.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

@@ -1,7 +1,5 @@
 """Describes the container of a RUN in the form that the node's runtime takes, and has a runner start it."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """The sandbox of a build. The rest of the builder uses it without knowing its kind."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Each is locked while it is in use. A build that is killed leaves its directories, and the next build removes them.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shutil

@@ -4,8 +4,6 @@ Links are resolved as if the source were the root directory, so none leads out o
 Source: tonistiigi/fsutil copy/copy.go.
 """
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os
@@ -183,7 +181,7 @@ class Source:
             return None
         try:
             found = self._root.status(f'/{path}')
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         except PermissionError:
             if ignored:

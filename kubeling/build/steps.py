@@ -1,7 +1,5 @@
 """What a build has to do, with every variable replaced and every name resolved."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal

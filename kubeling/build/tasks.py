@@ -1,7 +1,5 @@
 """Turns a COPY, ADD, WORKDIR or RUN into the facts for its cache key, and the function that carries it out."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import astuple, dataclass, replace
 from functools import partial

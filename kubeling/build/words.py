@@ -3,8 +3,6 @@
 Source: BuildKit's frontend/dockerfile/shell/lex.go, and "Environment replacement" in its Dockerfile reference.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

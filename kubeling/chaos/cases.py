@@ -1,7 +1,5 @@
 """The cases that `kctl chaos run` draws. The cluster must go on serving in each."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 

@@ -1,13 +1,11 @@
 """Clients that write and watch ConfigMaps at an API server, and what they were told."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple, NoReturn, TypeVar
+from typing import NamedTuple, NoReturn
 
 from kclient.api import Client
 from kclient.errors import ApiError, Expired, NotFound
@@ -15,7 +13,6 @@ from kcore.meta.gvk import CONFIGMAPS
 from kcore.meta.objects import Obj, name_of
 from kubeling.chaos.timeline import Write
 
-T = TypeVar('T')
 HEAL_S = 120.0
 """Longest wait for something that must work again."""
 RETRY_S = 0.3
@@ -159,7 +156,7 @@ class Churn:
         except ApiError as e:
             self.errors.append(str(e))
 
-    async def insist(self, step: Callable[[], Awaitable[T]]) -> T:
+    async def insist[T](self, step: Callable[[], Awaitable[T]]) -> T:
         """Repeat a step until it gives a result other than False. Raises TimeoutError."""
         async with asyncio.timeout(HEAL_S):
             while True:

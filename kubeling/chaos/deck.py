@@ -1,7 +1,5 @@
 """The order in which a run inflicts its faults."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Injects faults into a running cluster of this machine, and heals them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

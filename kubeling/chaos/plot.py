@@ -1,7 +1,5 @@
 """The picture of a run: the latency of each write, the faults, the roles and the elections."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from itertools import pairwise

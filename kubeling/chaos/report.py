@@ -1,7 +1,5 @@
 """What a run has found: a table at a terminal, and a line for each figure elsewhere."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import sys

@@ -4,8 +4,6 @@ A fault lasts for a drawn time, and beyond it until the cluster has done its wor
 the healing would hide that the cluster cannot go on by itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

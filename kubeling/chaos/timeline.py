@@ -3,8 +3,6 @@
 All times are those of the event loop.
 """
 
-from __future__ import annotations
-
 import asyncio
 from bisect import bisect_left
 from collections.abc import Callable, Sequence

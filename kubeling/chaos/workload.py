@@ -1,7 +1,5 @@
 """What `kctl chaos run` does in its namespace: it writes and watches at each API server, and scales a Deployment."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter

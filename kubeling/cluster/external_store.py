@@ -1,7 +1,5 @@
 """An etcd as `kctl` sees it: its URL, the checks before a start, and its status."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

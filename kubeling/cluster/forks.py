@@ -1,7 +1,5 @@
 """Runs work in a forked child, and ties a child's life to its parent."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os
@@ -9,15 +7,14 @@ import pickle
 import signal
 import traceback
 from collections.abc import Callable
-from typing import TypeVar, cast
+from typing import cast
 
 from kubeling.cluster.errors import ClusterError
 
-T = TypeVar('T')
 PR_SET_PDEATHSIG = 1
 
 
-def in_a_fork(work: Callable[[], T]) -> T:
+def in_a_fork[T](work: Callable[[], T]) -> T:
     """Run `work` in a forked child, and return or raise its outcome.
 
     This process then keeps nothing that `work` imports or reads.

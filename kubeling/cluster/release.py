@@ -7,8 +7,6 @@ and undo a later change.
 Upstream's programs take flags. Their choice is a part of the settings: see `kubeling.cluster.upstream.options`.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The file of a finding, which holds all that its replay needs but the operator's program."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a run is made of: the installation, the steps of the scenario, and one fault."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 from typing import Any, Literal

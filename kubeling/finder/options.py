@@ -1,7 +1,5 @@
 """The options of a search for an operator's bugs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Repeats the run that showed a finding."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """What a search reports: its progress, its findings and its verdict."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Literal

@@ -1,7 +1,5 @@
 """Grants an operator the rights that its role lacks, so that one search names them all and goes on."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import NamedTuple

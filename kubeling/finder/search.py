@@ -1,7 +1,5 @@
 """A search for an operator's bugs, from the manifests to the result."""
 
-from __future__ import annotations
-
 import math
 import shutil
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The outcomes of a search's trials so far, and the alarms that follow from them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

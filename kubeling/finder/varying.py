@@ -1,7 +1,5 @@
 """The stage of a search that makes the variations, and collects their outcomes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 

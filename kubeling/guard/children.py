@@ -1,7 +1,5 @@
 """Gives child processes a home folder and a default kubeconfig that are harmless, and reads their refusals."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

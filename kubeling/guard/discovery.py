@@ -1,7 +1,5 @@
 """Finds the servers of the user's own cluster in the environment and in kubeconfigs. It contacts none of them."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from functools import lru_cache

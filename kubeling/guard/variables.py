@@ -1,7 +1,5 @@
 """The variables that pass the guard on to a child process."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 

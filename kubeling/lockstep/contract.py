@@ -1,7 +1,5 @@
 """What a test and a monitor exchange: a plan at the start, the monitor's reports, and a clock in shared memory."""
 
-from __future__ import annotations
-
 import mmap
 import signal
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """The monitor's tracer. It tells the test about each thread, because the clock moves only while all sleep."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 

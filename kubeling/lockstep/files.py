@@ -1,7 +1,5 @@
 """The calls that take a path. An absolute path below one of the pod's mounts is led to the volume."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 

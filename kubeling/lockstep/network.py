@@ -4,8 +4,6 @@ A pod listens at free ports of the loopback address in place of those that it as
 the test's name server. This keeps accidents on the machine; it is no isolation.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import struct

@@ -5,8 +5,6 @@ gets other code. Elsewhere the vDSO is hidden, so that the program makes system 
 Source: vdso(7), elf(5).
 """
 
-from __future__ import annotations
-
 import contextlib
 import mmap
 import os

@@ -1,7 +1,5 @@
 """What the monitor keeps for each thread of the command."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ A wait runs in the kernel without its timeout. When the cluster's clock reaches 
 the call and gives it the result of a timeout. Source: the manual pages of the calls; signal(7) for interruptions.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import struct

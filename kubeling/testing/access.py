@@ -1,7 +1,5 @@
 """What a test does with a running cluster: reach it, break its machines, and run code and containers in it."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping

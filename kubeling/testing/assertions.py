@@ -1,7 +1,5 @@
 """Assertions about a cluster over time."""
 
-from __future__ import annotations
-
 import builtins
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """The keys that all test clusters of a process share, so that a snapshot fits each."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from functools import cache

@@ -1,7 +1,5 @@
 """The operator that runs in the test's process. Code far below it can fail it, and say how to run it as a command."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import threading

@@ -1,7 +1,5 @@
 """The API requests of the code under test, and the least RBAC role that allows them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field

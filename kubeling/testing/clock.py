@@ -1,7 +1,5 @@
 """The clock of a test cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import re

@@ -1,7 +1,5 @@
 """Writes the call of `cluster.run` that runs an operator as a command, for the user to paste."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import os

@@ -1,7 +1,5 @@
 """Runs programs beside a test cluster, in real time. They end with the test's process, however that ends."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import shutil

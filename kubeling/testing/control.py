@@ -1,7 +1,5 @@
 """The API server and the controller manager of a test cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import closing

@@ -1,7 +1,5 @@
 """`Cluster`: the control plane and the nodes, inside the test's process and event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import itertools

@@ -4,8 +4,6 @@
 `subprocess.run(['kubectl', …])` in an async handler. Only time tells that from a slow call.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import select

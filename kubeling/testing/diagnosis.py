@@ -1,7 +1,5 @@
 """Explains why a wait timed out: what `kctl why` knows, the last log lines, and the latest warning events."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from http import HTTPStatus
 from textwrap import indent

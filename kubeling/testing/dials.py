@@ -3,8 +3,6 @@
 One blocks the cluster's own event loop. The other goes to the cluster of an earlier test.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import inspect

@@ -1,7 +1,5 @@
 """The errors of a test cluster. Failed assertions are AssertionErrors, and refused requests are kclient's errors."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

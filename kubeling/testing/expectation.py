@@ -1,7 +1,5 @@
 """The condition of one `eventually` or `never`, and the last state that was checked against it."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """`cluster.faults`: errors, delays and broken watches of the API."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime
 from functools import partial

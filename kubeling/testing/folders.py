@@ -3,8 +3,6 @@
 Irreversible: a folder is removed only if it belongs to this user, and has our lock file with a free lock.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ A stopped cluster is some megabytes of objects with cycles, most of them in the 
 cluster runs, the collector has the servers' thresholds, under which it hardly ever looks at that generation.
 """
 
-from __future__ import annotations
-
 import gc
 
 STOPPED_MAX = 8

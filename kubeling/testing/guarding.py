@@ -3,8 +3,6 @@
 It applies to the whole process while a `guarded` block is open. It stays with each thread that begins meanwhile.
 """
 
-from __future__ import annotations
-
 import atexit
 import inspect
 import logging

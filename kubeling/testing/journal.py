@@ -1,7 +1,5 @@
 """Records what happens in a test cluster: the stored changes, and the requests of the code under test."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 from contextvars import ContextVar

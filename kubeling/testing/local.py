@@ -4,8 +4,6 @@ With pytest: ask for the fixture `local_cluster`. Elsewhere: `with local_cluster
 ports, lies in a temporary directory and ends with the process that started it, however that ends.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

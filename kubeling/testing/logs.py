@@ -1,7 +1,5 @@
 """Sends the components' log to the standard logger `kubeling`. The structlog output of other code stays as it is."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import MutableMapping
 from contextvars import ContextVar

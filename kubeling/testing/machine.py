@@ -1,7 +1,5 @@
 """A component of a test cluster as a machine that can fail."""
 
-from __future__ import annotations
-
 import asyncio
 from contextvars import Context
 from typing import Any, cast

@@ -3,18 +3,15 @@
 `awaited` and `entered` decorate the methods of an object that has a `Ledger` as `_ledger`.
 """
 
-from __future__ import annotations
-
 import functools
 import inspect
 from collections.abc import Callable, Coroutine, Hashable, Iterable
 from types import MethodType, TracebackType
-from typing import Any, NamedTuple, NoReturn, TypeVar, cast
+from typing import Any, NamedTuple, NoReturn, cast
 
 from kcore.env.simulated.loop import CURRENT_HOST
 from kubeling.testing.errors import UsageError, is_plumbing
 
-F = TypeVar('F', bound=Callable[..., Any])
 Problem = Callable[[], str]
 """A function that says what is wrong with a name, or returns an empty text if the name has matched something."""
 
@@ -153,12 +150,12 @@ class _Awaited(functools.partial[Any]):
         return coroutine
 
 
-def awaited(method: F) -> F:
+def awaited[F: Callable[..., Any]](method: F) -> F:
     """Decorate an async method, so that a test fails if it calls the method and never awaits the result."""
     return cast('F', functools.update_wrapper(_Awaited(method), method))
 
 
-def entered(method: F) -> F:
+def entered[F: Callable[..., Any]](method: F) -> F:
     """Decorate a method, so that a test fails if it never enters the context manager that the method returns."""
 
     @functools.wraps(method)

@@ -8,8 +8,6 @@ conditions such as Ready, Failed and Degraded. In `faults.add` and `image`, only
 fails.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from difflib import get_close_matches

@@ -1,7 +1,5 @@
 """The nodes of a test cluster: the real agent, on a simulated machine or in a process of its own."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import os

@@ -1,7 +1,5 @@
 """A test's own reads and writes, with kubectl's names for objects. No fault rule or call budget applies to them."""
 
-from __future__ import annotations
-
 import builtins
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Runs the code under test beside a test: a coroutine, a blocking function, a program or a kopf operator."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import os

@@ -4,8 +4,6 @@ A test cluster has addresses in 127.0.0.0/8. A program that listens on all addre
 database, answers at each of them.
 """
 
-from __future__ import annotations
-
 import errno
 import inspect
 import os

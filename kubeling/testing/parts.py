@@ -1,12 +1,10 @@
 """Starts, copies and stops the components of a test cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 from kapi.storage.cache import Cache
@@ -26,7 +24,6 @@ from kubeling.testing.shape import Shape
 from kubeling.testing.stores import MemoryStore, Store
 from kubeling.testing.world import World
 
-M = TypeVar('M', bound=Machine)
 START_S = 120.0
 SAVED_PODS_S = 60.0
 
@@ -45,7 +42,7 @@ class Snapshot:
     seen: Seen = field(default_factory=Seen, repr=False)
 
 
-class Machines(dict[str, M]):
+class Machines[M: Machine](dict[str, M]):
     def __missing__(self, name: str) -> M:
         raise KeyError(f'there is no {name}; the cluster has {", ".join(self) or "none"}')
 

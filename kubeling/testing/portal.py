@@ -1,14 +1,12 @@
 """Access to a cluster from synchronous code, on any thread."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import inspect
 import os
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from kubeling.testing.clock import Clock
 from kubeling.testing.faults import ApiFaults
@@ -17,7 +15,6 @@ from kubeling.testing.mistakes import Block
 from kubeling.testing.parts import Machines
 from kubeling.testing.processes.process import Process
 
-T = TypeVar('T')
 _REMOTE = (Clock, ApiFaults, Machine, Process, AbstractContextManager, AbstractAsyncContextManager)
 
 
@@ -27,7 +24,7 @@ class Runs(Protocol):
     @property
     def loop(self) -> asyncio.AbstractEventLoop: ...
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T: ...
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T: ...
 
 
 class FromThread:
@@ -36,7 +33,7 @@ class FromThread:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.loop = loop
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(main, self.loop).result()
 
 

@@ -1,7 +1,5 @@
 """The store of a test cluster with several members: the real Raft store on simulated disks."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from copy import deepcopy
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The event loop of test clusters."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import threading
@@ -9,7 +7,7 @@ import traceback
 from collections.abc import Coroutine, Iterator
 from contextlib import contextmanager
 from types import FrameType
-from typing import Any, TypeVar
+from typing import Any
 
 from kcore.env.simulated.loop import CURRENT_HOST
 from kcore.sim.live import LiveLoop
@@ -17,10 +15,8 @@ from kcore.sim.outside import JOB_S
 from kubeling.testing.machine import cancel
 from kubeling.testing.portal import FromThread, Portal
 
-T = TypeVar('T')
 
-
-def run(main: Coroutine[Any, Any, T]) -> T:
+def run[T](main: Coroutine[Any, Any, T]) -> T:
     """`asyncio.run` on a loop that has virtual time."""
     with asyncio.Runner(loop_factory=LiveLoop) as runner:
         return runner.run(main)
@@ -47,7 +43,7 @@ class Runner:
         self._still_s = JOB_S if mostly_async else 0.0
         """How long time stands still after a coroutine. It then runs at real speed until the next one."""
 
-    def run(self, main: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         __tracebackhide__ = True
         if threading.get_ident() != self._owner or asyncio._get_running_loop() is not None:
             return FromThread(self.loop).run(main)

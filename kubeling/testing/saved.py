@@ -1,7 +1,5 @@
 """Starts a test cluster from a file of `kctl cluster save`."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from dataclasses import replace

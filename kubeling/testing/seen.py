@@ -1,7 +1,5 @@
 """The names that have occurred in a test cluster: of objects, labels, conditions, fields, images and callers."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Iterator
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """What a test cluster has on this machine: a directory, credentials, one TLS port, and its components' settings."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 import os
@@ -10,7 +8,7 @@ import socket
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 from pydantic_core import ValidationError
@@ -38,8 +36,6 @@ from kubeling.testing.authority import admin_key_pair, key_files
 from kubeling.testing.errors import UsageError
 from kubeling.testing.folders import test_folder
 from kubeling.testing.shape import Shape
-
-C = TypeVar('C', bound=Config)
 
 API = ('127.255.0.1', 6443)
 """The API server's address on the simulated network."""
@@ -154,9 +150,9 @@ class Site:
             settings[role] = {**{name: own[name] for name in names if name in own}, **settings.get(role, {})}
         return replace(self._shape, pods='simulated', settings=settings)
 
-    def _config(self, model: type[C], name: str, **more: Any) -> C:
+    def _config[C: Config](self, model: type[C], name: str, **more: Any) -> C:
         role = name.partition('-')[0]
-        values = self._settings[name] | more | {'pace': self._shape.pace}
+        values: dict[str, Any] = self._settings[name] | more | {'pace': self._shape.pace}
         for given in (self._shape.settings.get(key, {}) for key in (role, name)):
             for key, value in given.items():
                 values[key] = values.get(key, {}) | value if isinstance(value, dict) else value

@@ -1,7 +1,5 @@
 """The open TCP connections of this process, whichever library has made them."""
 
-from __future__ import annotations
-
 import os
 import socket
 import stat

@@ -1,7 +1,5 @@
 """The store of a test cluster with `stores=1`: a map in memory, with the faults of a single member."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, cast

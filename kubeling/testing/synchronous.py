@@ -3,13 +3,11 @@
 The objects themselves are `Portal`s. Each method takes its parameters and its docstring from the asynchronous one.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Coroutine, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate
 
 from kclient.api import Client
 from kclient.kubeconfig import ClientConfig
@@ -25,9 +23,6 @@ from kubeling.testing.parts import Snapshot
 from kubeling.testing.processes.process import LogLine, Process
 from kubeling.testing.stores import Store
 
-P = ParamSpec('P')
-T = TypeVar('T')
-
 
 def _like(method: Callable[..., Any]) -> Any:
     @functools.wraps(method)
@@ -37,15 +32,17 @@ def _like(method: Callable[..., Any]) -> Any:
     return declared
 
 
-def _same(method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
+def _same[**P, T](method: Callable[Concatenate[Any, P], T]) -> Callable[Concatenate[Any, P], T]:
     return _like(method)  # type: ignore[no-any-return]
 
 
-def _blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Any, P], T]:
+def _blocking[**P, T](
+    method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[Any, P], T]:
     return _like(method)  # type: ignore[no-any-return]
 
 
-def _with(
+def _with[**P, T](
     method: Callable[Concatenate[Any, P], AbstractAsyncContextManager[T]],
 ) -> Callable[Concatenate[Any, P], AbstractContextManager[T]]:
     return _like(method)  # type: ignore[no-any-return]
@@ -96,7 +93,7 @@ class SyncProcess:
     wait = _blocking(Process.wait)
 
 
-def _with_process(
+def _with_process[**P](
     method: Callable[Concatenate[Any, P], object],
 ) -> Callable[Concatenate[Any, P], AbstractContextManager[SyncProcess]]:
     return _like(method)  # type: ignore[no-any-return]

@@ -1,7 +1,5 @@
 """Threads for an operator's blocking code, which may never return."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

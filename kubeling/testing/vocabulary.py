@@ -1,7 +1,5 @@
 """The conditions, phases and fields that a kind can have, even if none of its objects had them in a test."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """What the components of one test cluster share, and the `Env` that each of them gets."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import random
@@ -9,7 +7,7 @@ import ssl
 from collections.abc import AsyncGenerator, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
@@ -30,7 +28,6 @@ from kubeling.testing.mistakes import Ledger, awaited
 from kubeling.testing.shape import Shape
 from kubeling.testing.site import API, Site
 
-T = TypeVar('T')
 WATCH_S = 400 * 86_400.0
 _CONTROL_PLANE = ip_range('127.255.0.0/24')
 _THIS_MACHINE = ip_range('127.0.0.0/10')
@@ -91,7 +88,7 @@ class World:
 
 
 class _Client(Client):
-    def watch(self, *args: Any, timeout_s: float | None = None, **options: Any) -> AsyncGenerator[WatchEvent, None]:
+    def watch(self, *args: Any, timeout_s: float | None = None, **options: Any) -> AsyncGenerator[WatchEvent]:
         """Watch with a long timeout.
 
         Renewing all watches every few minutes would be most of the work of a virtual day.
@@ -120,7 +117,7 @@ class InlineDisk(RealDisk):
     def replace(self, path: Path, data: bytes, mode: int = 0o600, *, sync: bool = True) -> None:
         super().replace(path, data, mode, sync=False)
 
-    async def offload(self, call: Callable[..., T], *args: Any) -> T:
+    async def offload[T](self, call: Callable[..., T], *args: Any) -> T:
         return call(*args)
 
     sync_soon = offload

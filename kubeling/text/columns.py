@@ -4,8 +4,6 @@ Widths follow kubectl's tab writer: three blanks between columns, and at least s
 they only grow while a watch goes on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 PADDING = 3

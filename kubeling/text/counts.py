@@ -1,7 +1,5 @@
 """A number with its noun, in the singular or the plural."""
 
-from __future__ import annotations
-
 
 def counted(count: int, noun: str) -> str:
     """Format a count of a noun whose plural ends in s, such as `1 node` or `2 nodes`."""

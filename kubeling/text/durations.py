@@ -1,7 +1,5 @@
 """Durations on the command line: `30s`, `1m30s`, `2h`, or plain seconds."""
 
-from __future__ import annotations
-
 import re
 
 from kclient.blocking.errors import CommandError

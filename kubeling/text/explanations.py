@@ -1,7 +1,5 @@
 """The answer of the route `why` as text, and the times, objects and authors that the history names."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from textwrap import indent
 

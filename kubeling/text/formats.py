@@ -1,7 +1,5 @@
 """Docker's `--format` for objects and for tables. Source: Docker's manual, "Format command and log output"."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ It has fields, variables, pipelines, `if`, `with` and `range`, but no `define`, 
 Source: the documentation of Go's text/template.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import deque
@@ -149,7 +147,7 @@ def _command(words: deque[str], variables: Variables, piped: list[object]) -> ob
         return arguments[0]
     try:
         return FUNCTIONS[name](*arguments, *piped)
-    except (TypeError, LookupError, AttributeError, OverflowError):
+    except TypeError, LookupError, AttributeError, OverflowError:
         raise ValueError(f'error calling {name}: wrong arguments {printed([*arguments, *piped])}') from None
 
 

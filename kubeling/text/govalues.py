@@ -3,8 +3,6 @@
 Source: the documentation of Go's text/template and fmt; Docker's manual, "Format command and log output".
 """
 
-from __future__ import annotations
-
 import json
 import operator
 import re

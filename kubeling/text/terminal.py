@@ -1,7 +1,5 @@
 """The console on which chaos runs, scripts and benchmarks draw their tables and bars."""
 
-from __future__ import annotations
-
 from typing import TextIO
 
 from rich.console import Console

@@ -20,8 +20,6 @@ duplicated, missed or has no explanation, or if a sound member ended by itself. 
 so far is judged, and the exit code is 128 plus the signal's number. What is found in etcd is only printed.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import math

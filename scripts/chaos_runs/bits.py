@@ -1,7 +1,5 @@
 """Flips one bit in a stored file, as a bad disk or cable does."""
 
-from __future__ import annotations
-
 import mmap
 import os
 import random

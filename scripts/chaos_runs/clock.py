@@ -1,7 +1,5 @@
 """The time during which `scripts/chaos` inflicts faults. A signal cuts it short, and the run is judged as usual."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

@@ -6,8 +6,6 @@ repaired, or reported. The package `guarantees` kills and freezes single process
 guarantees. The exit code is 0 if all is well, 1 if not, and 2 if the cluster did not come up or back.
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 import time

@@ -1,7 +1,5 @@
 """The result of `scripts/chaos --vs etcd`: what each store has lost, and how long each kind of fault stopped writes."""
 
-from __future__ import annotations
-
 import statistics
 import sys
 from collections import defaultdict

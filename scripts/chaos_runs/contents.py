@@ -1,7 +1,5 @@
 """What `scripts/chaos --cluster` entrusts to a cluster, and the checks that all of it is still there and right."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import re

@@ -1,7 +1,5 @@
 """A real ext4 file system on a lab's machine, which can lose its power. Needs root and a loop device."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import struct

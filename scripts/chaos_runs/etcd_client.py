@@ -4,8 +4,6 @@ That protocol has no request ids. A write that may have arrived is therefore nev
 the judge allows for both outcomes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """The faults that `scripts/chaos` inflicts on a store. Each strikes, lasts a while, and is repaired."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

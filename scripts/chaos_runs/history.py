@@ -4,8 +4,6 @@ Outside there is no ledger of what members did, so a watch of everything from th
 that watch, the answers of all clients and the other watches must fit each other.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from bisect import bisect_right

@@ -5,8 +5,6 @@ a watch of the API server misses an event, or if the API server meets an error t
 faults. The truth is a watch through the store's own protocol, which is compared with each member at the end.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

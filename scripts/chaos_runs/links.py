@@ -4,8 +4,6 @@ A proxy dials its target over the wires of `kcore.env.faulty`. A new connection 
 silent, which is what a lost packet looks like to the client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import defaultdict

@@ -5,8 +5,6 @@ server at a time fails, every other time the store's leader. At the end each API
 write. Exit code 0 if so, 1 if not, 2 if the cluster did not come up or back.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import random

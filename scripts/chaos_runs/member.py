@@ -6,8 +6,6 @@ CONTROLS is a directory that this process shares with the script. ROUTES maps th
 script's proxies, as JSON.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """The two stores of `scripts/chaos --vs etcd`. The same client loads both, over etcd's protocol."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The writers and the watcher of `scripts/chaos`, what they were told, and whether the members agree with it."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import random

@@ -1,7 +1,5 @@
 """The machine of `scripts/chaos --cluster`, and the ways to reach the cluster on it."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterator, Mapping

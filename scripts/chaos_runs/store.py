@@ -1,7 +1,5 @@
 """The store that `scripts/chaos` breaks: members as processes, each with its proxies to the others."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

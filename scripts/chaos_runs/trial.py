@@ -1,7 +1,5 @@
 """One run of `scripts/chaos` against a store: clients write and watch, faults strike, and the result is judged."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

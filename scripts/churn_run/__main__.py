@@ -6,8 +6,6 @@ descriptors, threads, disk space and files of each component are measured. None 
 The exit code is 1 if a verdict fails, and 2 if the run could not begin.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import json

@@ -4,8 +4,6 @@ Each round has names of its own, so whatever a component keeps by name grows. Tw
 whatever it keeps for each command, probe or connection of a pod grows too.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """Measures what a running cluster holds: memory, descriptors, threads, processes, disk space and files."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections import defaultdict

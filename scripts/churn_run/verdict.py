@@ -5,8 +5,6 @@ allowance. Peaks are compared because logs and histories grow and are cut in tur
 that a peak at the start cannot hide a leak.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """`scripts/twin`: compares the API servers, unless its first argument names another mode."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 

@@ -5,8 +5,6 @@ each in a namespace that is then deleted. The exit code is 1 if they log an erro
 the real one, or if a scenario reaches its end only there.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

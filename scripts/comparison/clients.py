@@ -1,7 +1,5 @@
 """Connects the twin's modes to a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ The exit code is 0 if the thresholds hold, 1 if they do not, and 2 if the compar
 `scripts/twin scenarios` compares the controllers instead.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 from collections.abc import Iterator

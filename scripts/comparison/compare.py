@@ -1,7 +1,5 @@
 """Compares two masked answers column by column, and names the cause of each difference."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Cases from a directory of public objects: `crds.jsonl.gz` and `manifests.jsonl.gz`, a line `{"object": …}` each."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from collections import defaultdict

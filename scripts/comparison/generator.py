@@ -1,7 +1,5 @@
 """Seeded cases that walk the schemas: valid objects with one field changed, as creates and as updates."""
 
-from __future__ import annotations
-
 import copy
 import heapq
 import json

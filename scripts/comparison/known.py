@@ -1,7 +1,5 @@
 """The deliberate differences. They lower the figures like any other, but a request that only we accept is allowed."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 
@@ -35,4 +33,4 @@ KNOWN = (
 def row_of(difference: Difference, request: Request) -> str:
     """The row of docs/reference/divergences.md that explains a difference; empty if that is not deliberate."""
     texts = difference.there, difference.here, request.path + (request.data or b'').decode(errors='replace')
-    return next((k.row for k in KNOWN if all(map(re.search, (k.there, k.here, k.sent), texts))), '')
+    return next((k.row for k in KNOWN if all(map(re.search, (k.there, k.here, k.sent), texts, strict=False))), '')

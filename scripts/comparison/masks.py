@@ -4,8 +4,6 @@ Only random uids and recent times are masked, so a case's own constants are comp
 sides' requests contain is compared too. `null` in an object is read as absent.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """The files that keep what the real side did, so that ours can be compared without it."""
 
-from __future__ import annotations
-
 import abc
 import lzma
 import zlib

@@ -1,7 +1,5 @@
 """Counts the verdicts, groups the differences by cause, and prints both."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field

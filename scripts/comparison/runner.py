@@ -1,7 +1,5 @@
 """Plays each case on both sides at once, pairs the requests, and shrinks the first request of each new cause."""
 
-from __future__ import annotations
-
 import http.client
 import secrets
 import traceback

@@ -1,7 +1,5 @@
 """What a case sees of one side: requests by object, each recorded for the comparison."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass

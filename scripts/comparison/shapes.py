@@ -1,7 +1,5 @@
 """The kinds and their fields, as the real server describes them in discovery and OpenAPI."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 

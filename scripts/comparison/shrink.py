@@ -1,7 +1,5 @@
 """Makes a request's body smaller while it still shows a difference."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

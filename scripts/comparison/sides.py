@@ -3,8 +3,6 @@
 With `--api-processes`, ours is several processes that share a port and a store member.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import sys

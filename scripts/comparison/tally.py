@@ -1,7 +1,5 @@
 """The last lines of a comparison whose cases agree wholly, differ as listed, or differ."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The values that the generator tries in a field, and how it puts one into an object."""
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Iterator

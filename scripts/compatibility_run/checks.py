@@ -1,8 +1,6 @@
 # ruff: noqa: E501 — shell scripts read better unbroken
 """What `scripts/compatibility.py` runs: shell scripts by kubectl verb, and snippets by Python client."""
 
-from __future__ import annotations
-
 DEPLOYMENT = """
 apiVersion: apps/v1
 kind: Deployment

@@ -6,8 +6,6 @@ the examples import. Each check runs one example with `kopf run` in a namespace 
 handlers did: log lines, status, events, children.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

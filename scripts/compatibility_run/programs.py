@@ -4,8 +4,6 @@ A check is a shell script in `programs/`. It finds the installation in `$LIBRARI
 has tested to the file `version`.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -5,8 +5,6 @@
 
 # ruff: noqa: E501
 
-from __future__ import annotations
-
 TERMINAL = r"""
 import fcntl, os, pty, struct, sys, termios
 

@@ -4,8 +4,6 @@ A scenario's file is named after its controllers. They run in a process of their
 the cluster runs all others. The flags go to `kctl test-operator`. The reports are in build/controller-faults.
 """
 
-from __future__ import annotations
-
 import itertools
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs the named controllers against $KUBECONFIG. It holds no election, so that it works at once after a crash."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

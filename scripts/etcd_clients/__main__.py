@@ -3,8 +3,6 @@
 pip installs them into a temporary folder first. Patroni needs PostgreSQL's `pg_config` on the PATH.
 """
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import subprocess

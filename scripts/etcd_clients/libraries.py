@@ -3,8 +3,6 @@
 A watch, a lease and a lock begin before the leader is killed, and must go on after it. No call is repeated.
 """
 
-from __future__ import annotations
-
 import asyncio
 from importlib import import_module
 

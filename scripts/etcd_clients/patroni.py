@@ -1,7 +1,5 @@
 """Patroni with three PostgreSQL servers: losing the store's leader causes no failover, and losing the primary does."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

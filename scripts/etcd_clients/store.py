@@ -1,7 +1,5 @@
 """Three members as processes, started with etcd's flags."""
 
-from __future__ import annotations
-
 import json
 import urllib.request
 from pathlib import Path

@@ -4,8 +4,6 @@ Clients rely on orders of events that only the slowness of a real cluster ensure
 The exit code is 1 if an expectation broke, and 2 if the run could not begin.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import shutil

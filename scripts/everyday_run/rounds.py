@@ -1,7 +1,5 @@
 """Repeats sequences, prints each broken round with its transcript, and sums the rounds up in a table."""
 
-from __future__ import annotations
-
 import sys
 import time
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 A round gets its number, so that it can tell its own results from those of the round before.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Runs kubectl and Helm for a sequence, and keeps the transcript that explains a broken expectation."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

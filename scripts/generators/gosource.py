@@ -3,8 +3,6 @@
 This is no Go parser. It relies on gofmt's layout, and on API types having one field on each line.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace

@@ -6,8 +6,6 @@ Upstream publishes them with all alpha and beta versions turned on. Those versio
 and CBOR, which is off by default. A part that the folder lacks is not recorded.
 """
 
-from __future__ import annotations
-
 import argparse
 import lzma
 import re

@@ -7,8 +7,6 @@ lacks: pointers, omitted fields, protobuf numbers, defaults and enumerations. Bo
 Format: see `kapi/schemas/builtin.py`.
 """
 
-from __future__ import annotations
-
 import argparse
 import gzip
 import re

@@ -1,7 +1,5 @@
 """An API server in its own process, and a bare HTTP/1.1 client that loads it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

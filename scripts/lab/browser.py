@@ -1,7 +1,5 @@
 """The machine's Chromium, headless, and a link to the dashboard, for its tests, benchmark and pictures."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

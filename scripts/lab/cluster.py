@@ -1,13 +1,11 @@
 """`kctl server` and `kctl agent` on the machines of a lab, for tests, chaos runs and benchmarks."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import subprocess
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 from kclient.blocking.http import Http
 from kclient.kubeconfig import load
@@ -16,13 +14,12 @@ from scripts.lab.localcluster import OFFLINE
 from scripts.lab.machines import Lab, LabError, Machine, Process
 from scripts.lab.waiting import until_sync
 
-T = TypeVar('T')
 LOG = 'kctl.log'
 WAIT_S = 150.0
 POLL_S = 0.1
 
 
-def until(what: str, condition: Callable[[], T], timeout_s: float = WAIT_S) -> T:
+def until[T](what: str, condition: Callable[[], T], timeout_s: float = WAIT_S) -> T:
     """`until_sync` with the patience that whole machines need. Raises LabError."""
     return until_sync(condition, within_s=timeout_s, every_s=POLL_S, what=what, failure=LabError)
 

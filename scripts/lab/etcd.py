@@ -1,7 +1,5 @@
 """Starts the members of an etcd on loopback, or those of another program that takes etcd's flags."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path

@@ -3,8 +3,6 @@
 A version proves nothing, because Kubeling's programs and servers give that of upstream.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 import subprocess

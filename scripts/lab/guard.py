@@ -21,8 +21,6 @@ Only Linux lets a process adopt orphans. Elsewhere they are found by a variable 
 also starts its program anew, because the system libraries of macOS may crash in a fork without exec.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import errno

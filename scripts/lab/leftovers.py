@@ -1,7 +1,5 @@
 """Removes what a script has left: its processes, its temporary files, and what its nodes keep elsewhere."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

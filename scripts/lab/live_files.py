@@ -3,8 +3,6 @@
 Each function leaves out what has gone since it was listed. `Path.glob` and `Path.rglob` would fail on such a directory.
 """
 
-from __future__ import annotations
-
 import contextlib
 import glob
 import os

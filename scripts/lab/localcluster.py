@@ -3,8 +3,6 @@
 Its images come from the catalogue alone, so that no run of ours asks a public registry.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

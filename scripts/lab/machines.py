@@ -10,8 +10,6 @@ which has no connection to the host's network. No namespace has a name, so labs 
 reads a pipe from this process, so the kernel removes the whole lab when this process ends, even by SIGKILL.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import functools

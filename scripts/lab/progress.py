@@ -10,8 +10,6 @@ interpreter or is lost in its forks. What the script and its children print pass
 above the bar.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -22,11 +20,9 @@ import time
 from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import asdict, dataclass, field
-from typing import TypeVar
 
 from scripts.lab import guard
 
-T = TypeVar('T')
 MARK = '\x1e'
 """Begins a message for the bar among the printed lines. The message is a `Step` as JSON, or empty at the end."""
 TRUST_S = 10.0
@@ -136,7 +132,7 @@ def only_step(label: str, seconds: float) -> None:
     step(label)
 
 
-def steps(items: Iterable[T], each_s: float, label: str = '{}') -> Iterator[T]:
+def steps[T](items: Iterable[T], each_s: float, label: str = '{}') -> Iterator[T]:
     """Plan one step for each item, and begin it when the item is taken. label: a format for the item."""
     planned = list(items)
     plan(len(planned), each_s)

@@ -1,7 +1,5 @@
 """The process that draws the bar of `progress.py`. It prints the other lines of its input above the bar."""
 
-from __future__ import annotations
-
 import json
 import math
 import sys

@@ -1,7 +1,5 @@
 """A blocking HTTP client that sends requests as they are given, also wrong ones, and retries nothing."""
 
-from __future__ import annotations
-
 import http.client
 import itertools
 import json
@@ -83,7 +81,7 @@ class Client:
         except http.client.RemoteDisconnected:  # upstream's way to end a request whose handler panics
             connection.close()
             return Answer(500, 'the server closed the connection')
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             connection.close()
             raise
         body: Any = data.decode(errors='replace')

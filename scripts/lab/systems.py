@@ -1,7 +1,5 @@
 """The refusal of a script that cannot work on this operating system."""
 
-from __future__ import annotations
-
 import sys
 
 EXIT_CODE = 2

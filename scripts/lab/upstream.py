@@ -9,8 +9,6 @@ side.wait_until_ready()
 start_manager(side)
 """
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import http.client
@@ -113,7 +111,7 @@ class Side:
             self.check()
             try:
                 return all(client.send(Request('GET', path)).ok for path in paths for _ in range(processes))
-            except (OSError, http.client.HTTPException):
+            except OSError, http.client.HTTPException:
                 return False
 
         what = f'the API server of the side "{self.name}"'

@@ -1,7 +1,5 @@
 """The memory and the CPU time that a process uses."""
 
-from __future__ import annotations
-
 import sys
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The lines with which a long run reports what it has checked."""
 
-from __future__ import annotations
-
 PROBLEMS_SHOWN = 20
 
 

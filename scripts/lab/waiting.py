@@ -12,8 +12,6 @@ A look that is expensive, such as a command, is repeated less often than `every_
 whole core from the processes for which it waits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import time

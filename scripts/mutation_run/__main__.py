@@ -4,8 +4,6 @@ The results are kept in build/mutation. Another run continues: it tries the surv
 those that have changed. Delete that folder to start again.
 """
 
-from __future__ import annotations
-
 import argparse
 import functools
 import hashlib
@@ -17,7 +15,6 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
 
 from scripts.lab.systems import require_linux
 from scripts.mutation_run import choice, workers
@@ -30,7 +27,6 @@ from scripts.mutation_run.trials import Trials, file_of, without_mutants
 FOLDER = Path('build/mutation')
 SAVE_EVERY_S = 30
 CHANGED = 'changed lines'
-T = TypeVar('T')
 
 
 class Run:
@@ -93,7 +89,7 @@ class Run:
         changed = [file for file in tests if known.get(file) != digests[file]]
         self._for_each(changed, update, pool, 'files without mutants')
 
-    def _for_each(self, items: Sequence[T], work: Callable[[T], None], pool: workers.Workers, what: str) -> None:
+    def _for_each[T](self, items: Sequence[T], work: Callable[[T], None], pool: workers.Workers, what: str) -> None:
         threads = ThreadPoolExecutor(pool.count)
         saved_at = time.monotonic()
         try:

@@ -1,7 +1,5 @@
 """Chooses the mutants and the tests of a run: those of named parts of the product, or those of changed lines."""
 
-from __future__ import annotations
-
 import ast
 import functools
 import random

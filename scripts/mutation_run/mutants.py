@@ -8,8 +8,6 @@ There are four kinds, all inside functions. Each could pass the type checker, as
 - A call lacks a keyword argument that has a default. The fields of log events are left alone.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 from collections import Counter

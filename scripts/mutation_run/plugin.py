@@ -3,8 +3,6 @@
 It serves the requests of `workers.py`. Each runs in a fork of the process that has collected the tests.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

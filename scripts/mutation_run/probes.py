@@ -5,8 +5,6 @@ value. Only a test in which that happens can catch the mutant, and the test is t
 The switches are in a shared file, so that they work in every process that a test starts.
 """
 
-from __future__ import annotations
-
 import mmap
 import operator
 from typing import Any

@@ -1,7 +1,5 @@
 """The mutants of a run and their results so far. A run continues from the record of the run before."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Literal
 

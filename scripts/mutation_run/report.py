@@ -1,7 +1,5 @@
 """The lines that a run prints: its survivors, the tests that it could not use, and a count for each part."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 

@@ -4,8 +4,6 @@ The sandbox has its own mounts, processes and network. A working folder becomes 
 covers the checkout. All other files are read-only.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import resource

@@ -1,7 +1,5 @@
 """Finds the arguments that the product's functions and classes require. A call without one could only crash."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterable, Iterator
 

@@ -5,8 +5,6 @@ meets the most promising of the tests that reach it. In the second pass, the sur
 together, so that this takes about one run of the tests, however many they are.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path

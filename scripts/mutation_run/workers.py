@@ -1,7 +1,5 @@
 """Sandboxes that have collected the tests of a mutated checkout, and run them on request."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import queue

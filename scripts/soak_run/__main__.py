@@ -8,8 +8,6 @@ judged over the second half (see memory.py). At the end the cluster must converg
 find every acknowledged write in the store. Exit code 0 if all is well, 1 if not, 2 if the cluster did not come up.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -3,8 +3,6 @@
 Every write is repeated until it is acknowledged, so the expected state is known exactly.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random
@@ -84,7 +82,7 @@ class Ledger:
         else:
             try:
                 stored = await acknowledged(self._client.update, CONFIGMAPS, known | {'data': data})
-            except (Conflict, NotFound):  # harmless only if an attempt without an answer has succeeded
+            except Conflict, NotFound:  # harmless only if an attempt without an answer has succeeded
                 stored = await self._expect(name, data)
         if stored:
             self._known[name] = stored

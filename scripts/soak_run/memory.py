@@ -5,8 +5,6 @@ so far, which levels out the sawtooth of the Raft log. A leak raises the peak in
 standby manager that becomes the leader, does not. So the trend is the median rise, extended over all parts.
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The files and lines of a checkout that have changed."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """`./scripts/check`: format, lint, types and house rules. The steps run side by side, and start no server."""
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Check the ranges of pyproject.toml, which users get instead of the lock. It needs a package index."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -1,7 +1,5 @@
 """`./scripts/jobs`: prints the area jobs that a change concerns, one on each line."""
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys
@@ -22,7 +20,7 @@ def main() -> int:
     args = parser.parse_args()
     try:
         files = changed_files(ROOT, args.since)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         parser.error(f'Git cannot list the changes since {args.since}')
     if not files:  # silence would pass for "no job is due"
         parser.error(f'no file has changed since {args.since}; name the commit before your change with --since')

@@ -1,7 +1,5 @@
 """The record of the steps of a release that have passed, so that a later run on the same tree can skip them."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 Nothing is tagged or published. A further run on the same tree skips the tests that have passed.
 """
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import json

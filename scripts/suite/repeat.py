@@ -1,7 +1,5 @@
 """`./scripts/repeat`: runs tests many times beside busy loops, because most races show only on a busy machine."""
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys
@@ -39,7 +37,7 @@ def main() -> int:
         parser.error('--times must be at least 1')
     try:
         tests = args.tests or changed_tests(ROOT, args.since)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         parser.error(f'Git cannot list the changes since {args.since}; name the tests')
     if not tests:
         parser.error(f'no test file has changed since {args.since}; name the tests, or use --since')

@@ -1,7 +1,5 @@
 """`./scripts/test`: one pytest run. A job can add commands."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

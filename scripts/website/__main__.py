@@ -1,7 +1,5 @@
 """Build the site of the manual. Every warning fails the build, and so does a file that is loaded from another host."""
 
-from __future__ import annotations
-
 import argparse
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Sphinx's settings for the site."""
 
-from __future__ import annotations
-
 import builtins
 import re
 

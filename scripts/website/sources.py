@@ -1,7 +1,5 @@
 """Prepares Sphinx's sources: the repository's pages with their generated reference, the navigation, and the API."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -3,8 +3,6 @@
 The guest writes only to a temporary disk, and has no network. Arguments go to pytest.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Limits on cgroup v2 under systemd. These checks change the machine, so they run only in `python -m tests.guest`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

@@ -1,7 +1,5 @@
 """`nfs` volumes on the kernel's NFS server and client. They run only in `python -m tests.guest`."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The admission plugins agree with the tables that list them, and their defaults with Kubernetes'."""
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 

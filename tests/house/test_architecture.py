@@ -1,7 +1,5 @@
 """Each step of a path in ARCHITECTURE.md and its second page names its place in the code."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Each gated field exists. A path with a mistake would leave its field writable behind a closed gate."""
 
-from __future__ import annotations
-
 from kapi.kinds.gates import FIELDS
 from kapi.schemas import builtin
 from kcore.features.gates import gates_of

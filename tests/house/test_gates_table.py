@@ -1,7 +1,5 @@
 """The table of gates is the only place that knows what holds in which release, and it has no idle row."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The rules for `tests/jobs.toml`: every test has one job, and continuous integration runs every job."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 

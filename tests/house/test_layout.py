@@ -1,7 +1,5 @@
 """The rules for the tests themselves: where they lie, what they import, and when they skip."""
 
-from __future__ import annotations
-
 import ast
 import re
 

@@ -1,7 +1,5 @@
 """The lock files name every package that an install needs: `scripts/bootstrap.py` installs them without resolving."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from importlib.metadata import PackageNotFoundError, distribution

@@ -3,8 +3,6 @@
 Each rule is a function over source text, so that the rules themselves are tested below with text that breaks them.
 """
 
-from __future__ import annotations
-
 import ast
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator

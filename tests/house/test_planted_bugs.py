@@ -1,7 +1,5 @@
 """The planted bugs still fit the code. `python -m tests.sim.mutants` checks that each is found."""
 
-from __future__ import annotations
-
 from tests.sim.mutants import MUTANTS
 from tests.support.paths import ROOT
 

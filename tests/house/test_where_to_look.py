@@ -1,7 +1,5 @@
 """The indexes of questions in the packages' docstrings lead to files."""
 
-from __future__ import annotations
-
 import ast
 import re
 

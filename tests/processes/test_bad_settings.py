@@ -1,7 +1,5 @@
 """No flag and no file of settings ends a program with a Python error. Each test tries seeded wrong values."""
 
-from __future__ import annotations
-
 import io
 import json
 import os
@@ -59,7 +57,7 @@ class Trials:
                 self.accepted += program(words) == 0
             except Started:
                 self.accepted += 1
-            except (SystemExit, click.ClickException):
+            except SystemExit, click.ClickException:
                 return
             except Exception as e:
                 frames = [

@@ -1,7 +1,5 @@
 """The suite's own plugins: needs skip or fail a test, and a leak fails the test that made it."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

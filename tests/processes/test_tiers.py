@@ -1,7 +1,5 @@
 """The suite's plugins for tiers, jobs and workers, on a small suite with the same folders."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

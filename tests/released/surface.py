@@ -3,8 +3,6 @@
 Each line is `module:name`, followed by the parameters if the name is a function or a class.
 """
 
-from __future__ import annotations
-
 import enum
 import importlib
 import inspect

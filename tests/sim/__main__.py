@@ -62,8 +62,6 @@ while open; informers converge; one leader a Lease; Jobs count each pod once; no
 dies; a new Deployment gets a pod and all work ends, while faults stay.
 """
 
-from __future__ import annotations
-
 import argparse
 import gc
 import importlib

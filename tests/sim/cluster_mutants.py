@@ -1,7 +1,5 @@
 """The planted bugs that the whole cluster's simulation must find: `python -m tests.sim.mutants --only cluster`."""
 
-from __future__ import annotations
-
 from tests.sim.mutant import Mutant
 
 CLUSTER_MUTANTS = (

@@ -1,7 +1,5 @@
 """The planted bugs of a store on slow hardware, and after a lost directory."""
 
-from __future__ import annotations
-
 from tests.sim.mutant import Mutant
 
 LASTING_MUTANTS = (

@@ -1,7 +1,5 @@
 """The description of one planted bug."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -5,8 +5,6 @@ one fails. A bug that is not found means that a checker is missing, not that the
 """
 
 # ruff: noqa: E501 — planted code is quoted as it stands
-from __future__ import annotations
-
 import argparse
 import shutil
 import subprocess

@@ -6,8 +6,6 @@ Ordinary scenarios run on virtual time, and at each change of the store each fau
 tests/support/sim/search has the parts: `scenarios.py`, `faults.py`, `invariants.py` and `convergence.py`.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import sys

@@ -1,7 +1,5 @@
 """A fixture that runs a test with aiohttp's internals, and again without them."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.env import aiohttp_internals

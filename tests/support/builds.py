@@ -1,7 +1,5 @@
 """What the tests of the image builder share: the kinds of user ids, and a reader of the images that result."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

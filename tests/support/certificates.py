@@ -1,7 +1,5 @@
 """Certificates for tests: `Authority` makes sound ones as files, and `certificate` makes any other."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta

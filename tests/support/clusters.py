@@ -1,7 +1,5 @@
 """Clusters of real processes, started and stopped the way a person does it."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

@@ -1,7 +1,5 @@
 """A command of this checkout that a test signals, and what it leaves behind."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

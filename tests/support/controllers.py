@@ -1,7 +1,5 @@
 """Fixtures for tests of controllers: the real API server and a pretended node agent, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 from functools import partial

@@ -1,7 +1,5 @@
 """The table `tests/cpu-times.tsv`, which says how much CPU time and wall time each test file takes in its job."""
 
-from __future__ import annotations
-
 import csv
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a failing machine does: flipped bits, and a wrong clock."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from datetime import datetime, timedelta

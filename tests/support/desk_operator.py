@@ -22,8 +22,6 @@ keeps-key      The lamp adds a key to the ConfigMap, which the patch never remov
 wipes          Each change deletes the claims with the Desk's label, as if they were scratch space.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import socket

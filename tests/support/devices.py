@@ -1,7 +1,5 @@
 """Short forms of the objects of dynamic resource allocation."""
 
-from __future__ import annotations
-
 from kcore.meta.objects import Obj
 
 DRIVER = 'gpu.io'

@@ -1,7 +1,5 @@
 """Real etcd members on loopback. Their tests are marked `needs('etcd')`."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

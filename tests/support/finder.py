@@ -1,7 +1,5 @@
 """The manifests of a small operator, for tests of the bug finder."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Searches of the operator in `desk_operator.py`, for tests of the bug finder."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

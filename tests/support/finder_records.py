@@ -1,7 +1,5 @@
 """Made-up records of runs, for tests of the finder's judgement."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kcore.meta.objects import Obj

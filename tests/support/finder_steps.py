@@ -1,7 +1,5 @@
 """Records of steps in a real test cluster, in which the test also plays the operator."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable
 
 from kubeling.finder.judging.records import Actor, Event, Record

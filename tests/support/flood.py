@@ -3,8 +3,6 @@
 Prints a line per hundred answers, the first when every connection has had one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from itertools import count

@@ -3,8 +3,6 @@
 No value names a host, or a path outside the working directory and the home directory.
 """
 
-from __future__ import annotations
-
 import copy
 import os
 import random

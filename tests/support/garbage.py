@@ -8,8 +8,6 @@ tests each time would take a quarter of the unit tests' time. So a leak of an ob
 but no later than after the last test of the file.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections.abc import Generator

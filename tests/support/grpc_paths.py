@@ -1,7 +1,5 @@
 """Runs tests on both ways by which a gRPC server reads the request of a unary call."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.network.grpc.server import GrpcConnection

@@ -4,8 +4,6 @@
 has ended: logs, write-ahead logs, LMDB pages, snapshots, audit logs. Where secrets belong, `HOMES` says so and why.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 import re

@@ -1,7 +1,5 @@
 """Stand-ins for an environment in which Kubeling is installed."""
 
-from __future__ import annotations
-
 import shutil
 import zlib
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ An ordinary user's workers stay in the machine's network, because a user namespa
 containers observe. `tests/support/ports.py` shares the ports out among them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import sys

@@ -1,7 +1,5 @@
 """The jobs of `tests/jobs.toml`: which job runs a test, and which jobs a changed file concerns."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The kubectl of the PATH, and the other releases that this machine has."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -4,8 +4,6 @@ It measures pytest's workers, not the processes that tests start. It begins at i
 The data stay in `build/coverage/`, where `coverage report` and `coverage combine` can read them.
 """
 
-from __future__ import annotations
-
 import io
 import os
 

@@ -1,7 +1,5 @@
 """A pytest plugin that adds the logs of a failed test's processes to its report, because CI keeps no files."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 
 import pytest

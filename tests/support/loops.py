@@ -5,24 +5,21 @@ and under `Cluster()`. A test of the connections of such code has the mark `both
 The tests that use a cluster's fixture run on that cluster's loop instead; see `kubeling/pytest_plugin.py`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import socket
 from collections.abc import Callable, Coroutine, Generator
 from types import FrameType
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
 from kcore.env.loop import Loop
 
-T = TypeVar('T')
 LoopFactory = Callable[[], asyncio.AbstractEventLoop]
 
 
-def run(main: Coroutine[Any, Any, T]) -> T:
+def run[T](main: Coroutine[Any, Any, T]) -> T:
     """`asyncio.run` on the loop of Kubeling's processes."""
     with asyncio.Runner(loop_factory=Loop) as runner:
         return runner.run(main)

@@ -1,7 +1,5 @@
 """Measures the memory that a block of code allocates."""
 
-from __future__ import annotations
-
 import sys
 import time
 import tracemalloc

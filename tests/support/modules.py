@@ -1,7 +1,5 @@
 """The product's modules."""
 
-from __future__ import annotations
-
 from kubeling.packages import PACKAGES
 from scripts.imports import ROOT, module_files
 

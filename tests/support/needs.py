@@ -3,8 +3,6 @@
 A test declares its needs with `@pytest.mark.needs('nginx', 'root')`. `tests/support/skipping.py` acts on the marks.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import platform

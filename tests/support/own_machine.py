@@ -3,8 +3,6 @@
 It needs root. The nodes are new ones on a tmpfs, because a bind mount would share the machine's inodes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -1,7 +1,5 @@
 """For tests of single controllers: a bare `Cluster`, to which a scenario adds controllers and pretended nodes."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable

@@ -3,8 +3,6 @@
 A Database gets a ConfigMap with its settings, and a StatefulSet. The client is that of the example.
 """
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import sys

@@ -1,7 +1,5 @@
 """The directory of a running pod, for tests without an agent."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

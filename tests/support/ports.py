@@ -5,8 +5,6 @@ binding abstract Unix sockets, which every user of the network namespace sees an
 A server that can bind port 0 and report its port needs none of this.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import socket

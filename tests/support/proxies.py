@@ -1,7 +1,5 @@
 """A forward proxy on loopback, and the variables that name one."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing

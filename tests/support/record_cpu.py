@@ -4,8 +4,6 @@ Each worker gets a cgroup, because that also counts the CPU time of daemons, whi
 A shared fixture counts for the first file that uses it.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections import defaultdict

@@ -3,8 +3,6 @@
 Each takes the two outer sockets of a relayed connection, and closes them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

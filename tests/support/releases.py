@@ -1,7 +1,5 @@
 """The code of Kubeling's earlier releases, from Git's history. A test that uses it has `needs('history')`."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

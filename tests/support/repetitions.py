@@ -4,8 +4,6 @@ Without arguments, the mark says that a test or one of its parameters repeats wh
 `repetition('user')` says that the values of the parameter `user` are setups, of which CI needs only one.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import defaultdict
 from collections.abc import Collection

@@ -3,8 +3,6 @@
 For tests of runtime drivers, volume types and image stores, which need the agent's internals. Others use `Cluster`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """A pytest plugin that decides which worker runs which tests, and in which order."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 import pytest

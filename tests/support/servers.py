@@ -1,19 +1,14 @@
 """Servers of the standard library, run on a thread for the length of a test."""
 
-from __future__ import annotations
-
 import socketserver
 import sys
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TypeVar
-
-Server = TypeVar('Server', bound=socketserver.BaseServer)
 
 
 @contextmanager
-def serving(server: Server) -> Iterator[Server]:
+def serving[Server: socketserver.BaseServer](server: Server) -> Iterator[Server]:
     """Run a server during the block. At its end, raise the errors of its handlers, which `socketserver` only prints."""
     errors: list[Exception] = []
 

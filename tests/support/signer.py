@@ -1,7 +1,5 @@
 """The signer of pod certificates among the examples, and the objects around it."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import runpy

@@ -1,7 +1,5 @@
 """A pytest plugin that skips tests by their `needs` marks, and lists the unmet needs at the end."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

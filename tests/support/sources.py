@@ -1,13 +1,8 @@
 """Parsed source files, shared by the house rules so that a process parses and walks each file once."""
 
-from __future__ import annotations
-
 import ast
 from functools import cache
 from pathlib import Path
-from typing import TypeVar
-
-Node = TypeVar('Node', bound=ast.AST)
 
 
 class Source:
@@ -19,7 +14,7 @@ class Source:
         self.tree = ast.parse(text)
         self.nodes = list(ast.walk(self.tree))
 
-    def find(self, kind: type[Node]) -> list[Node]:
+    def find[Node: ast.AST](self, kind: type[Node]) -> list[Node]:
         """Return all nodes of one class."""
         return [node for node in self.nodes if type(node) is kind]
 

@@ -11,8 +11,6 @@ the command and all its descendants are killed at once, as at the end of a CI jo
 Each run is a fork of one server, which imports what earlier runs have imported. So only the first runs pay for that.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import itertools

@@ -5,8 +5,6 @@ read this checkout. `newuidmap` and `newgidmap` are scripts around a set-uid `dd
 comes first on the PATH.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import shutil

@@ -7,8 +7,6 @@ connection. After a run of steps of one side, the test waits until both connecti
 run the loop gets no turn, so a relay in this process finds data and a reset together.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import random

@@ -1,7 +1,5 @@
 """An interactive shell in a pseudo-terminal, which a test types into, reads and closes like a window."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pty

@@ -3,8 +3,6 @@
 It chooses the folders or the job that a run collects, keeps processes out of the lower tiers, and names slow tests.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Callable, Generator, Sequence

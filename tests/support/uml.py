@@ -1,7 +1,5 @@
 """The command that boots User-mode Linux on this machine's files."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

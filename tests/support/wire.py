@@ -1,7 +1,5 @@
 """Servers that answer in awkward but legal ways, for tests of HTTP clients."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import ssl

@@ -1,7 +1,5 @@
 """A transport in memory for tests of protocols, and damage to their input."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from typing import Any

@@ -1,7 +1,5 @@
 """The search for secrets finds what it must, and every test that makes a Secret marks its value."""
 
-from __future__ import annotations
-
 import base64
 import re
 from pathlib import Path

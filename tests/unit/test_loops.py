@@ -1,7 +1,5 @@
 """Tests run on the event loop that Kubeling's processes have."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

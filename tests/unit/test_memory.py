@@ -1,7 +1,5 @@
 """The measurement of allocations, beside a thread that allocates too."""
 
-from __future__ import annotations
-
 import threading
 
 from tests.support.memory import allocations

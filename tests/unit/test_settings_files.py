@@ -1,7 +1,5 @@
 """Every file of settings is read by the same rules."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The plugins and their order. Order is policy, so it is written down here and nowhere else."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial

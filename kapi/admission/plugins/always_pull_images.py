@@ -3,8 +3,6 @@
 An update is judged by its new images. Source: plugin/pkg/admission/alwayspullimages/admission.go.
 """
 
-from __future__ import annotations
-
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.podsecurity.checks import named, with_new_images
 from kcore.meta.objects import Obj, spec_of

@@ -3,8 +3,6 @@
 Source: plugin/pkg/admission/certificates/{approval,signing,subjectrestriction}, pkg/registry/certificates.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 
@@ -119,6 +117,6 @@ class CertificateSubjectRestriction(Plugin):
 def parsed_request(spec: Obj) -> x509.CertificateSigningRequest | None:
     try:
         request = x509.load_pem_x509_csr(base64.b64decode(spec.get('request') or '', validate=True))
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         return None
     return request if request.is_signature_valid else None

@@ -3,8 +3,6 @@
 Source: plugin/pkg/admission/storage/persistentvolume/resize/admission.go.
 """
 
-from __future__ import annotations
-
 from decimal import Decimal
 
 from kapi.admission.chain import Attributes, Operation, Plugin

@@ -1,7 +1,5 @@
 """DefaultTolerationSeconds: a pod stays for five minutes on a node that is lost, unless it says otherwise."""
 
-from __future__ import annotations
-
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kcore.meta.objects import Obj, spec_of
 

@@ -3,8 +3,6 @@
 Source: plugin/pkg/admission/network/denyserviceexternalips/admission.go.
 """
 
-from __future__ import annotations
-
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.errors import Forbidden
 from kcore.meta.objects import spec_of

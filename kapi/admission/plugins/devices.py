@@ -4,8 +4,6 @@ Upstream has them in its defaults and strategies.
 Source: pkg/registry/resource/{utils,resourceclaim/strategy,devicetaintrule/strategy}.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Iterator
 
 from kapi.admission.chain import Attributes, Operation, Plugin, look_up

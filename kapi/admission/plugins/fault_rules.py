@@ -1,7 +1,5 @@
 """FaultRules: refuses a rule that could have no effect, with the checks of `cluster.faults.add`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kapi.admission.chain import Attributes, Operation, Plugin

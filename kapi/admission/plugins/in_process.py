@@ -7,8 +7,6 @@ async def team_label(a):
     a.obj['metadata'].setdefault('labels', {}).setdefault('team', 'none')
 """
 
-from __future__ import annotations
-
 import importlib
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: plugin/pkg/admission/limitranger/admission.go.
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Iterator
 

@@ -4,8 +4,6 @@ Upstream's validation refuses all loopback addresses. Here pods and nodes may ha
 without Linux the nodes have 127.0.0.1. The API server publishes its own address, and controllers copy what is stored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kapi.admission.chain import Attributes, Operation, Plugin

@@ -4,8 +4,6 @@ Workloads get a warning. A pod keeps the images that it had before, so it can st
 mirror pod only shows what that machine's administrator runs.
 """
 
-from __future__ import annotations
-
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.podsecurity.checks import named, with_new_images
 from kapi.admission.podsecurity.templates import RESOURCES_WITH_TEMPLATES, template_of

@@ -4,8 +4,6 @@ Policies run in the order of their bindings' names; see also `kapi.admission.rei
 left out, and the others stay. Source: apiserver pkg/admission/plugin/policy/mutating.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -90,7 +88,7 @@ class MutatingPolicies(DynamicPlugin):
     ) -> bool:
         """Run a bound policy with one parameter object. Returns whether a mutation was applied."""
         state = begin(a)
-        key = name_of(bound.binding), params and key_of(params)
+        key = name_of(bound.binding), key_of(params) if params else None
         seen = await seen_as(a, bound.wanted)
         try:
             holds = await decisions.during(partial(self._policies.holds, seen, bound, params, decisions))

@@ -4,8 +4,6 @@ Irreversible: a create is refused only after a linearizable read of its namespac
 decide by the watch cache.
 """
 
-from __future__ import annotations
-
 from kapi.admission.chain import Attributes, Operation, Plugin, look_up
 from kapi.errors import Forbidden, NotFound
 from kapi.storage.cache import Cache

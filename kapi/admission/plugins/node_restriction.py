@@ -3,8 +3,6 @@
 Reading is limited by the Node authorizer (`kapi/authz/node.py`). Source: plugin/pkg/admission/noderestriction.
 """
 
-from __future__ import annotations
-
 from cryptography.x509.oid import NameOID
 
 from kapi.admission.chain import Attributes, Operation, Plugin

@@ -3,8 +3,6 @@
 Source: plugin/pkg/admission/noderestriction, admitServiceAccount.
 """
 
-from __future__ import annotations
-
 from kapi.admission.chain import Attributes, look_up
 from kapi.authz.union import AccessRequest, Authorizers, join_errors
 from kapi.errors import NotFound

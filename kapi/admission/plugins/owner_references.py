@@ -4,8 +4,6 @@ Setting an owner needs the right to delete the dependant. Blocking an owner's de
 owner's finalizers. Source: plugin/pkg/admission/gc/gc_admission.go.
 """
 
-from __future__ import annotations
-
 from kapi.admission.chain import Attributes, FindKind, Operation, Plugin
 from kapi.authn.user import MASTERS_GROUP
 from kapi.authz.union import AccessRequest, Authorizers

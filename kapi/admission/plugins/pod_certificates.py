@@ -3,8 +3,6 @@
 Source: plugin/pkg/admission/{certificates/ctbattest,noderestriction}, pkg/registry/certificates/podcertificaterequest.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from kapi.admission.chain import Attributes, Operation, Plugin

@@ -3,8 +3,6 @@
 Source: plugin/pkg/admission/{nodedeclaredfeatures,podresize}.
 """
 
-from __future__ import annotations
-
 from kapi.admission.chain import Attributes, Operation, Plugin, look_up
 from kapi.storage.cache import Cache
 from kcore.features import ungated

@@ -5,8 +5,6 @@ the templates of workloads. The cluster's settings give defaults for these label
 Source: k8s.io/pod-security-admission/admission/admission.go.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from functools import lru_cache
 from itertools import islice

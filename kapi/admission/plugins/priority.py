@@ -3,8 +3,6 @@
 Source: plugin/pkg/admission/priority/admission.go.
 """
 
-from __future__ import annotations
-
 from kapi.admission.chain import Attributes, Handling, Operation, Phase, Plugin, look_up
 from kapi.storage.cache import Cache
 from kcore.meta.objects import Obj, name_of, spec_of

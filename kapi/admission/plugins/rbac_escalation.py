@@ -4,8 +4,6 @@ The verbs `escalate` (on the role) and `bind` (on the role bound) lift this.
 Source: pkg/registry/rbac/escalation_check.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import islice
 

@@ -4,8 +4,6 @@ The arithmetic is in `kcore/meta/quota.py`, the books are kept in `kapi/admissio
 else can refuse after a place was taken. Source: plugin/pkg/admission/resourcequota.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from decimal import Decimal
 from functools import partial

@@ -1,7 +1,5 @@
 """RuntimeClass: the class that a pod names must exist; its overhead and its scheduling rules become the pod's."""
 
-from __future__ import annotations
-
 from math import inf
 
 from kapi.admission.chain import Attributes, Operation, Plugin, look_up

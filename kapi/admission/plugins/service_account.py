@@ -5,8 +5,6 @@ no. Differs from upstream: a missing `default` account is no reason to refuse, b
 namespace; see docs/reference/divergences.md. Source: plugin/pkg/admission/serviceaccount/admission.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import orjson

@@ -3,8 +3,6 @@
 Source: plugin/pkg/admission/storage/storageobjectinuseprotection/admission.go.
 """
 
-from __future__ import annotations
-
 from kapi.admission.chain import Attributes, Operation, Plugin
 
 _FINALIZERS = {

@@ -1,7 +1,5 @@
 """TaintNodesByCondition: a new node takes no pods before it was seen ready. Simulated nodes start ready."""
 
-from __future__ import annotations
-
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kcore.contracts import simulation
 

@@ -4,8 +4,6 @@ As upstream, the Secret is created without data. The controller then writes the 
 that update gets the token.
 """
 
-from __future__ import annotations
-
 import base64
 
 from kapi.admission.chain import Attributes, Operation, Plugin, look_up

@@ -3,8 +3,6 @@
 Source: plugin/pkg/admission/podtopologylabels.
 """
 
-from __future__ import annotations
-
 from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.storage.cache import Cache
 from kcore.meta.objects import spec_of

@@ -3,8 +3,6 @@
 Source: apiserver pkg/admission/plugin/policy/validating.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial

@@ -5,8 +5,6 @@ Validating ones run all at once, and the first refusal in order is returned.
 Source: apiserver pkg/admission/plugin/webhook/{mutating,validating}/dispatcher.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Two more rules refuse what only Kubeling offers: programs of the machine, and it
 Source: k8s.io/pod-security-admission/policy/check_*.go, Pod Security Standards.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass

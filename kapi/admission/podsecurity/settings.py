@@ -3,8 +3,6 @@
 Source: k8s.io/pod-security-admission admission/api/{load,validation}, api/helpers.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 

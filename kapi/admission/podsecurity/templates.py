@@ -1,7 +1,5 @@
 """The built-in resources that hold a template of pods."""
 
-from __future__ import annotations
-
 from kcore.meta.objects import Obj, spec_of
 
 RESOURCES_WITH_TEMPLATES = frozenset(

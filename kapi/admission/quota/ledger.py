@@ -11,8 +11,6 @@ it.
 Irreversible: a reservation is struck off once a linearizable read shows its write, or after 75 s.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

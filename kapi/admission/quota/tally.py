@@ -1,7 +1,5 @@
 """The quota usage of stored objects, as sums that follow the changes in the watch cache."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from decimal import Context, Decimal
 

@@ -3,8 +3,6 @@
 A Service is reached at one of its ready endpoints; the certificate must still be for `<service>.<namespace>.svc`.
 """
 
-from __future__ import annotations
-
 from kapi.admission.webhooks.review import KIND, CallFailed, Response, verified
 from kapi.backends import Backend, BackendTransport
 from kapi.webhook_call import NoResponse, post_review

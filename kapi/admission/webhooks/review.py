@@ -3,8 +3,6 @@
 Source: apiserver pkg/admission/plugin/webhook/{request/admissionreview,errors/statuserror}.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict, dataclass, field
 from typing import Any
 

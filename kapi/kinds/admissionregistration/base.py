@@ -3,8 +3,6 @@
 Source: pkg/apis/admissionregistration/validation/static_suffix.go.
 """
 
-from __future__ import annotations
-
 from kapi.admission.matching import STATIC_SUFFIX
 from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field

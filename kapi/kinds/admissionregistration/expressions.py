@@ -3,8 +3,6 @@
 Source: pkg/apis/admissionregistration/validation/validation.go, apiserver pkg/admission/plugin/cel/compile.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

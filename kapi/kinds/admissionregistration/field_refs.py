@@ -1,7 +1,5 @@
 """The syntax of a warning's `fieldRef`. Upstream parses it as one action of a JSONPath template, and never runs it."""
 
-from __future__ import annotations
-
 import re
 
 _WORD = r'[^ \t\r\n.,\[\]$@{}]'

@@ -1,7 +1,5 @@
 """Rules for the fields that select requests. Source: pkg/apis/admissionregistration/validation/validation.go."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import put_defaults
 from kapi.kinds.field import Field, unique
 from kapi.kinds.rules import check_selector, check_wildcard

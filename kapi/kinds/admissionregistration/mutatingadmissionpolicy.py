@@ -1,7 +1,5 @@
 """MutatingAdmissionPolicy: mutations of objects, written in CEL. Generally available since 1.36."""
 
-from __future__ import annotations
-
 from kapi.kinds.admissionregistration.expressions import Expressions
 from kapi.kinds.admissionregistration.policies import PolicyStrategy
 from kapi.kinds.admissionregistration.validatingadmissionpolicy import param_kind

@@ -1,7 +1,5 @@
 """MutatingAdmissionPolicyBinding: the resources to which a policy applies, and its parameters."""
 
-from __future__ import annotations
-
 from kapi.kinds.admissionregistration.policies import PolicyBindingStrategy
 from kapi.kinds.admissionregistration.validatingadmissionpolicybinding import param_ref
 from kapi.kinds.admissionregistration.webhooks import GROUP

@@ -1,7 +1,5 @@
 """MutatingWebhookConfiguration: services that change objects before they are stored."""
 
-from __future__ import annotations
-
 from kapi.kinds.admissionregistration.webhooks import COLUMNS, GROUP, WebhooksStrategy
 from kapi.registry.kind import Kind
 from kcore.meta.gvk import Resource

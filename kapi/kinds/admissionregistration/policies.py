@@ -1,7 +1,5 @@
 """What validating and mutating policies and their bindings share. Source: pkg/apis/admissionregistration/."""
 
-from __future__ import annotations
-
 from kapi.kinds.admissionregistration.base import ConfigurationStrategy
 from kapi.kinds.admissionregistration.expressions import Expressions
 from kapi.kinds.admissionregistration.matching import check_match, default_match

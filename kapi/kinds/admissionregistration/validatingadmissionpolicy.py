@@ -1,7 +1,5 @@
 """ValidatingAdmissionPolicy: rules in CEL that objects must meet."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds.admissionregistration.expressions import Expressions

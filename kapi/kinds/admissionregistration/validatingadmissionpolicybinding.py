@@ -1,7 +1,5 @@
 """ValidatingAdmissionPolicyBinding: the resources to which a policy applies, and its parameters."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds.admissionregistration.policies import PolicyBindingStrategy

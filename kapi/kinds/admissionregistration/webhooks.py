@@ -1,7 +1,5 @@
 """What both kinds of webhook configuration share. Source: pkg/apis/admissionregistration/."""
 
-from __future__ import annotations
-
 from urllib.parse import urlsplit
 
 from kapi.admission.matching import UNADMITTED_RESOURCES

@@ -1,7 +1,5 @@
 """CustomResourceDefinition: a kind that is declared at run time; `kapi.crd` builds its `Kind` from it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from copy import deepcopy
 from datetime import datetime

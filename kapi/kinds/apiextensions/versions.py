@@ -3,8 +3,6 @@
 Upstream's internal form stores a field once if all versions agree on it, so its errors name a path below `spec`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import cache

@@ -1,7 +1,5 @@
 """APIService: a group and version that another server answers for."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy, put_defaults

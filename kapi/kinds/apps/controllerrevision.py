@@ -1,7 +1,5 @@
 """ControllerRevision: an immutable snapshot of a workload's template."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy

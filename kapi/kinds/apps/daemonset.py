@@ -1,7 +1,5 @@
 """DaemonSet: one pod on every fitting node."""
 
-from __future__ import annotations
-
 import re
 
 from kapi.errors import UndecodableObject

@@ -1,7 +1,5 @@
 """Deployment: rolling updates and rollbacks between pod templates."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds.base import ensure_spec, put_defaults

@@ -1,7 +1,5 @@
 """ReplicaSet: a fixed number of pods from one template."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template

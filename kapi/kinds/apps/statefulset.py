@@ -1,7 +1,5 @@
 """StatefulSet: pods with names, order and storage of their own."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds.base import ensure_spec, fill_empty, put_defaults

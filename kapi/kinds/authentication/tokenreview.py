@@ -1,7 +1,5 @@
 """TokenReview: asks whose token this is; it is answered, never stored."""
 
-from __future__ import annotations
-
 from kapi.registry.kind import Kind
 from kcore.meta.gvk import Resource
 

@@ -1,7 +1,5 @@
 """What the three access reviews share. Source: pkg/apis/authorization/validation/validation.go."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kapi.kinds.base import PlainStrategy

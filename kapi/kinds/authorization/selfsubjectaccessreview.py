@@ -1,7 +1,5 @@
 """SelfSubjectAccessReview: asks whether the caller may do something; it is answered, never stored."""
 
-from __future__ import annotations
-
 from kapi.kinds.authorization.rules import AccessReviewStrategy
 from kapi.registry.kind import Kind
 from kcore.meta.gvk import Resource

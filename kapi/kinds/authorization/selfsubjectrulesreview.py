@@ -1,7 +1,5 @@
 """SelfSubjectRulesReview: asks for all that the caller may do; it is answered, never stored."""
 
-from __future__ import annotations
-
 from kapi.registry.kind import Kind
 from kcore.meta.gvk import Resource
 

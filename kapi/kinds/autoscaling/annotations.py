@@ -1,7 +1,5 @@
 """The annotations in which autoscaling/v1 carries the fields of v2. Source: pkg/apis/autoscaling/v1/conversion.go."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -74,7 +72,7 @@ def take_annotations(notes: dict[str, str], stored: Resource) -> Obj:
             part, name = path.split('.')
             try:
                 obj, _ = conform_to_schema({part: {name: convert(orjson.loads(text))}}, schema_for(stored), 'Ignore')
-            except (orjson.JSONDecodeError, DecodeError):
+            except orjson.JSONDecodeError, DecodeError:
                 continue
             found[path] = obj[part].get(name)
     return found

@@ -1,7 +1,5 @@
 """HorizontalPodAutoscaler: replicas that follow a metric."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy, ensure_spec, put_defaults

@@ -3,8 +3,6 @@
 Source: pkg/apis/autoscaling/v1/conversion.go.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from kapi.kinds.autoscaling import horizontalpodautoscaler as v2

@@ -1,7 +1,5 @@
 """CronJob: jobs on a schedule."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds.base import BuiltinStrategy, ensure_spec, fill_empty, put_defaults

@@ -1,7 +1,5 @@
 """Rules for the spec of a Job or a CronJob's template. Source: pkg/apis/batch/validation/validation.go."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 

@@ -1,7 +1,5 @@
 """Rules for a Job's status, which bind external controllers too. Source: pkg/apis/batch/validation/validation.go."""
 
-from __future__ import annotations
-
 import itertools
 
 from kapi.kinds.batch.job_spec import check_indexes

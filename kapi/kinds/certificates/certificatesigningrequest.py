@@ -1,7 +1,5 @@
 """CertificateSigningRequest: a request for a certificate, which a person or a controller approves or denies."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Callable
 from datetime import datetime
@@ -106,7 +104,7 @@ def _signer(name: str) -> names.Complaints:
 def _only_certificates(pem: bytes) -> bool:
     try:
         return len(x509.load_pem_x509_certificates(pem)) == pem.count(b'-----BEGIN ')
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         return False
 
 

@@ -3,8 +3,6 @@
 Source: pkg/apis/certificates/validation/validation.go.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from functools import partial
 

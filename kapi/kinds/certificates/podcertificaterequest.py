@@ -3,8 +3,6 @@
 Source: pkg/apis/certificates/validation/validation.go.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from datetime import datetime, timedelta

@@ -3,8 +3,6 @@
 Source: pkg/apis/core/validation/names.go.
 """
 
-from __future__ import annotations
-
 import warnings
 
 from cryptography import x509

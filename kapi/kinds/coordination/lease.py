@@ -1,7 +1,5 @@
 """Lease: who holds something, and until when; node heartbeats and leader election live on it."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, text

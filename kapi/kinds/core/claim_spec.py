@@ -1,7 +1,5 @@
 """The spec of a PersistentVolumeClaim, which templates have too. Source: pkg/apis/core/validation/validation.go."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import put_defaults
 from kapi.kinds.compare import without_fields
 from kapi.kinds.field import POSITIVE, Field

@@ -1,7 +1,5 @@
 """ComponentStatus: the health of the store, the scheduler and the controller manager. Derived on each request."""
 
-from __future__ import annotations
-
 from kapi.kinds.printing import Cell
 from kapi.registry.kind import Kind, PrinterColumn
 from kcore.meta.gvk import Resource

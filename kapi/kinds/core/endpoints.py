@@ -1,7 +1,5 @@
 """Endpoints: the addresses behind a Service, in the older form."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds import formats

@@ -1,7 +1,5 @@
 """Event: a report about an object. The same objects appear as v1 and as events.k8s.io/v1."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy

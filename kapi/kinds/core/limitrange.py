@@ -1,7 +1,5 @@
 """LimitRange: defaults and bounds for what one pod, container or claim may ask."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import PlainStrategy, fill_empty
 from kapi.kinds.field import Field, unique
 from kapi.kinds.resources import container_resource_name, may_overcommit, normalize_resources, resource_name

@@ -1,7 +1,5 @@
 """Namespace: a scope for names, whose deletion waits until its content is gone."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, text

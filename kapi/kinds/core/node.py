@@ -1,7 +1,5 @@
 """Node: a machine that runs pods."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 
@@ -126,7 +124,7 @@ def _avoided_pods(notes: Field) -> None:
         entries = orjson.loads(notes.get(_AVOIDED)).get('preferAvoidPods') or ()
         owners = [entry.get('podSignature', {}).get('podController') for entry in entries]
         controllers = [owner and owner.get('controller') for owner in owners]
-    except (orjson.JSONDecodeError, AttributeError, TypeError):
+    except orjson.JSONDecodeError, AttributeError, TypeError:
         notes['AvoidPods'].holding(_AVOIDED).invalid('must be a JSON object with the list `preferAvoidPods`')
         return
     for controller in notes[_AVOIDED].holding(controllers):

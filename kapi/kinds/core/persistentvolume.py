@@ -1,7 +1,5 @@
 """PersistentVolume: a piece of storage."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Callable
 from datetime import datetime

@@ -1,7 +1,5 @@
 """PersistentVolumeClaim: a request for storage, and the volume that is bound to it."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty

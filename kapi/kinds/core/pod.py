@@ -1,7 +1,5 @@
 """Pod: containers that run together on one node."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Iterator
 

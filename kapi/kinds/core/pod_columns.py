@@ -3,8 +3,6 @@
 Source: pkg/printers/internalversion/printers.go, printPod.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any

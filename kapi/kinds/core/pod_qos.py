@@ -1,7 +1,5 @@
 """A pod's class of service. Source: pkg/apis/core/v1/helper/qos."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kapi.kinds.podspec.pod_resources import is_pod_level

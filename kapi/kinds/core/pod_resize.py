@@ -3,8 +3,6 @@
 Source: pkg/apis/core/validation ValidatePodResize, pkg/registry/core/pod/strategy.go.
 """
 
-from __future__ import annotations
-
 from kapi.kinds.core.pod_qos import COMPUTE, qos_class
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.annotated import MIRROR_ANNOTATION

@@ -1,7 +1,5 @@
 """What an update may change in a pod's spec and status. Source: pkg/apis/core/validation/validation.go."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kapi.kinds.compare import differences, without_fields

@@ -1,7 +1,5 @@
 """PodTemplate: a pod template that stands alone."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template

@@ -1,7 +1,5 @@
 """ReplicationController: the predecessor of ReplicaSet, with a plain map as selector."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import ensure_spec, fill_empty, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import default_template

@@ -1,7 +1,5 @@
 """ResourceQuota: how much a namespace may hold."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Secret: small sensitive data, base64 in JSON, with a type that says which keys it must have."""
 
-from __future__ import annotations
-
 import base64
 
 import orjson
@@ -92,7 +90,7 @@ def _key_pair_problem(data: Field) -> str:
         problem = 'tls: failed to parse private key'
         # The key is never used, and checking an RSA key's primes would hold up the server.
         key = load_pem_private_key(secret, None, unsafe_skip_rsa_key_validation=True)
-    except (ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion):
+    except ValueError, TypeError, UnsupportedAlgorithm, x509.InvalidVersion:
         return problem
     return '' if key.public_key() == public else 'tls: private key does not match public key'
 

@@ -1,7 +1,5 @@
 """Service: one stable address for a set of pods."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 

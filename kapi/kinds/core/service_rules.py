@@ -1,7 +1,5 @@
 """Rules and warnings for a Service. Source: pkg/apis/core/validation/validation.go, pkg/api/service/warnings.go."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kapi.kinds import formats

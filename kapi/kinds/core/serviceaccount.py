@@ -1,7 +1,5 @@
 """ServiceAccount: an identity for processes in pods."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, count_of

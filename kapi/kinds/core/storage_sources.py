@@ -1,7 +1,5 @@
 """Volume sources that pods and PersistentVolumes share. Source: pkg/apis/core/validation/validation.go."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

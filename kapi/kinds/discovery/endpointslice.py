@@ -1,7 +1,5 @@
 """EndpointSlice: some of the addresses behind a Service."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds import formats

@@ -3,8 +3,6 @@
 Source of the pairs: pkg/apis/events/v1/conversion.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kapi.kinds.base import PlainStrategy

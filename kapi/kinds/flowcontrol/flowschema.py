@@ -1,7 +1,5 @@
 """FlowSchema: which requests belong to which priority level."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

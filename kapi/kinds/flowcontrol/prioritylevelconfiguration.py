@@ -1,7 +1,5 @@
 """PriorityLevelConfiguration: how much of the server a class of requests may use."""
 
-from __future__ import annotations
-
 import math
 from datetime import datetime
 

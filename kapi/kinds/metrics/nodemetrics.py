@@ -1,7 +1,5 @@
 """NodeMetrics: what a node uses."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """PodMetrics: what each container of a pod uses."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime
 from functools import reduce

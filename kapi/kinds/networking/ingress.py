@@ -1,7 +1,5 @@
 """Ingress: HTTP routes from outside to services."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds import formats

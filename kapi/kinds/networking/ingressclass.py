@@ -1,7 +1,5 @@
 """IngressClass: which controller serves an ingress."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds.base import BuiltinStrategy

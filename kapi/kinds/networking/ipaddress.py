@@ -1,7 +1,5 @@
 """IPAddress: an address and the object that has it. The API server writes one for each cluster IP."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """NetworkPolicy: who may talk to whom."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import BuiltinStrategy, ensure_spec, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, selector_at

@@ -1,7 +1,5 @@
 """ServiceCIDR: a range of cluster IPs. The API server writes `kubernetes`, and allocates from all that are ready."""
 
-from __future__ import annotations
-
 from typing import Self
 
 from kapi.kinds import formats

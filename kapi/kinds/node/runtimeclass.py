@@ -1,7 +1,5 @@
 """RuntimeClass: which runtime runs a pod's containers."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.core.pod_update import TOLERATION_KEYS
 from kapi.kinds.field import Field, repeated

@@ -1,7 +1,5 @@
 """Annotations of a pod or template that have a meaning to the API. Source: pkg/apis/core/validation/validation.go."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Each check returns the paths of the source's files. Source: pkg/apis/core/validation/validation.go.
 """
 
-from __future__ import annotations
-
 from kapi.kinds import formats
 from kapi.kinds.certificates import rules
 from kapi.kinds.field import Field

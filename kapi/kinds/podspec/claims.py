@@ -1,7 +1,5 @@
 """A pod's claims of devices, and what its status says of them. Source: pkg/apis/core/validation/validation.go."""
 
-from __future__ import annotations
-
 from kapi.kinds.field import Field, repeated, unique
 from kapi.registry.broken import format_value
 from kapi.registry.strategy import Invalid

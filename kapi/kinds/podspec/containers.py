@@ -1,7 +1,5 @@
 """Rules for the containers of a pod spec. Source: pkg/apis/core/validation/validation.go."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from kapi.kinds import formats

@@ -4,8 +4,6 @@ What the API fills in is part of its contract: clients compare specs, and a serv
 that may have been defaulted (a port's protocol).
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

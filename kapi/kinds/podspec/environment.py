@@ -1,7 +1,5 @@
 """Rules for environment variables and the downward API. Source: pkg/apis/core/validation/validation.go."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kapi.kinds import formats

@@ -1,7 +1,5 @@
 """Rules for tolerations, affinity and topology spread. Source: pkg/apis/core/validation/validation.go."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Source: pkg/apis/core/v1/defaults.go, pkg/api/pod/util.go, pkg/apis/core/validation/validation.go.
 """
 
-from __future__ import annotations
-
 import contextlib
 
 from kapi.kinds.field import Field

@@ -4,8 +4,6 @@ With the managed fields that `Ownership` keeps, it saves 6 % of the API server's
 Only pods with a `generateName` count as replicas, so that no other pod pays for the key.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """A container's own restart policy and rules. Source: pkg/apis/core/validation/validation.go."""
 
-from __future__ import annotations
-
 from kapi.kinds.field import Field
 from kcore.features import ungated
 from kcore.meta.restarts import RESTART_ALL

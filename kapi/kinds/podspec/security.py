@@ -1,7 +1,5 @@
 """Rules for security contexts, host namespaces and `spec.os`. Source: pkg/apis/core/validation/validation.go."""
 
-from __future__ import annotations
-
 import re
 
 from kapi.kinds import formats

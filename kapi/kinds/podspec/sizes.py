@@ -1,7 +1,5 @@
 """Limits on a pod's size, which Kubernetes does not have. One thread schedules all pods, and one serves a node."""
 
-from __future__ import annotations
-
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.defaults import containers_of
 from kapi.kinds.podspec.placement import pod_affinity_terms

@@ -1,7 +1,5 @@
 """Rules for a whole pod spec and for a pod template. Source: pkg/apis/core/validation/validation.go."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kapi.kinds import formats

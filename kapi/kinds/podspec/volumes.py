@@ -1,7 +1,5 @@
 """Rules for the volumes of a pod spec. Source: pkg/apis/core/validation/validation.go."""
 
-from __future__ import annotations
-
 from kapi.admission.plugins.service_account import TOKEN_PROJECTION
 from kapi.kinds import formats
 from kapi.kinds.core.claim_spec import check_claim_spec

@@ -1,7 +1,5 @@
 """Warnings about a pod or a pod template. Source: pkg/api/pod/warnings.go, pkg/api/node/util.go."""
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 
 from kapi.admission.plugins.service_account import TOKEN_PROJECTION

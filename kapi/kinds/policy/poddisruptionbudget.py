@@ -1,7 +1,5 @@
 """PodDisruptionBudget: how many pods an eviction may take away."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, number, text

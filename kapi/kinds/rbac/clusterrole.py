@@ -1,7 +1,5 @@
 """ClusterRole: what may be done anywhere in the cluster."""
 
-from __future__ import annotations
-
 from kapi.kinds.rbac.rules import GROUP, RoleStrategy
 from kapi.registry.kind import Kind
 from kcore.meta.gvk import Resource

@@ -1,7 +1,5 @@
 """RoleBinding: grants a role to subjects in one namespace."""
 
-from __future__ import annotations
-
 from kapi.kinds.rbac.rules import BINDING_COLUMNS, GROUP, RoleBindingStrategy
 from kapi.registry.kind import Kind
 from kcore.meta.gvk import Resource

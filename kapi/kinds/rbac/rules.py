@@ -1,7 +1,5 @@
 """What roles and bindings of both scopes share. Source: pkg/apis/rbac/{v1/defaults.go,validation/validation.go}."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy

@@ -1,7 +1,5 @@
 """The `requestPolicy` of a shared device's capacity: which amounts of it a claim may get."""
 
-from __future__ import annotations
-
 from fractions import Fraction
 from itertools import pairwise
 

@@ -1,7 +1,5 @@
 """The spec that a ResourceClaim and a ResourceClaimTemplate have."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from kapi.kinds.base import fill_empty

@@ -1,7 +1,5 @@
 """DeviceClass: a named selection of devices, with the configuration that its claims get."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE

@@ -1,7 +1,5 @@
 """DeviceTaintRule: a taint that an administrator puts on the devices that a selector names."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import BuiltinStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, age_at, text

@@ -1,7 +1,5 @@
 """ResourceClaim: a request for devices, with the devices that it got and the pods that may use them."""
 
-from __future__ import annotations
-
 import uuid
 from collections.abc import Collection
 from datetime import datetime

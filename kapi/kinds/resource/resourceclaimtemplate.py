@@ -1,7 +1,5 @@
 """ResourceClaimTemplate: the claim that each pod gets for itself."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import PlainStrategy, ensure_spec
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE

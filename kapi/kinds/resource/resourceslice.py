@@ -1,7 +1,5 @@
 """ResourceSlice: a part of the devices of one pool, as their driver publishes them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

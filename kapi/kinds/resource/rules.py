@@ -1,7 +1,5 @@
 """Checks that several kinds of the group share: names, lists, selectors, configurations and taints."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """PriorityClass: a name for how important a pod is."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import PlainStrategy, put_defaults
 from kapi.kinds.field import Field
 from kapi.kinds.printing import AGE, flag, number, text

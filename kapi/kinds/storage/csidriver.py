@@ -1,7 +1,5 @@
 """CSIDriver: the capabilities and requirements of a storage driver."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from kapi.kinds.base import PlainStrategy, ensure_spec, fill_empty, put_defaults

@@ -1,7 +1,5 @@
 """CSINode: the storage drivers on a node."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.compare import without_fields
 from kapi.kinds.core.storage_sources import check_driver_name

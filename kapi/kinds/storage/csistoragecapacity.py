@@ -1,7 +1,5 @@
 """CSIStorageCapacity: how much storage a driver has left in a part of the topology."""
 
-from __future__ import annotations
-
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field
 from kapi.kinds.podspec.warnings import DEPRECATED_NODE_LABELS, warn_node_terms

@@ -1,7 +1,5 @@
 """StorageClass: how volumes of a kind are made."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime

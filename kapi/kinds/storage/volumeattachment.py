@@ -1,7 +1,5 @@
 """VolumeAttachment: a volume on a node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kapi.kinds.base import PlainStrategy

@@ -3,8 +3,6 @@
 Source: pkg/apis/storage/validation/validation.go.
 """
 
-from __future__ import annotations
-
 from kapi.kinds import formats
 from kapi.kinds.base import PlainStrategy
 from kapi.kinds.field import Field

@@ -3,8 +3,6 @@
 Source: pkg/apis/storagemigration/validation/validation.go.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 

@@ -4,8 +4,6 @@ Irreversible: a conditional write decides between success and 409. A dry run of 
 linearizable read.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 
 from kapi.admission.chain import Attributes

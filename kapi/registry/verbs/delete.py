@@ -4,8 +4,6 @@ Irreversible: the write is conditional on the version that preconditions and adm
 object's version before a DELETE is refused (404, 409, 403), or acknowledged without a change.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kapi.admission.chain import Attributes
@@ -140,6 +138,6 @@ async def _discard(writer: Writer, marked: CacheEntry) -> CacheEntry:
     """Remove a pod that has just been marked, and has nothing to wait for. The result has the removal's version."""
     try:
         gone = await writer.cache.delete(marked.key, check=unmoved(marked.rv), origin=marked.versioned)
-    except (KeyMissing, Moved):  # an update or a deletion in between has removed it
+    except KeyMissing, Moved:  # an update or a deletion in between has removed it
         return marked
     return CacheEntry(marked.key, marked.value, gone.rv)

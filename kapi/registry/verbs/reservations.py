@@ -6,8 +6,6 @@ or later. A quota's reservation then expires by itself, and `kapi/loops/repair.p
 Irreversible: a write is known to have failed if it was not sent, or the store refused it.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from kapi.admission.chain import Attributes

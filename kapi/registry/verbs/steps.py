@@ -1,7 +1,5 @@
 """What the registry's verbs share: the parts of the server that a write needs, and the steps that several take."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 

@@ -6,8 +6,6 @@ Irreversible: the write, or the removal with the last finalizer, is conditional 
 store confirms that version before a refusal, and before an update that changes nothing is acknowledged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from kapi.admission.chain import Attributes

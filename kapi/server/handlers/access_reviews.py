@@ -1,7 +1,5 @@
 """The reviews that ask the authorizers, as `kubectl auth can-i` does. Source: pkg/registry/authorization."""
 
-from __future__ import annotations
-
 import orjson
 
 from kapi.authn.user import User

@@ -1,7 +1,5 @@
 """Admission of requests whose body is not a stored object: a Scale, an Eviction, a Binding, the options of an exec."""
 
-from __future__ import annotations
-
 from kapi.admission.chain import Attributes, Operation
 from kapi.registry import metadata
 from kapi.registry.kind import Kind

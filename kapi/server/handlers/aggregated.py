@@ -3,8 +3,6 @@
 Source: kube-aggregator pkg/apiserver/handler_proxy.go; apimachinery pkg/util/proxy.
 """
 
-from __future__ import annotations
-
 import re
 import ssl
 import string

@@ -1,7 +1,5 @@
 """Server-side apply: PATCH with `application/apply-patch+yaml`. Creates what is missing, merges what is there."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kapi import addons

@@ -1,7 +1,5 @@
 """`pods/binding` and `bindings`: the scheduler puts a pod on a node, once."""
 
-from __future__ import annotations
-
 import orjson
 
 from kapi.errors import MODIFIED_MESSAGE, BadRequest, Conflict, InvalidObject

@@ -3,8 +3,6 @@
 Irreversible: both steps follow a linearizable read, and are conditional writes.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kapi import addons

@@ -1,7 +1,5 @@
 """`/kubeling/caught-up`: a client's wait for the components, and their answers."""
 
-from __future__ import annotations
-
 import asyncio
 
 from pydantic_core import ValidationError

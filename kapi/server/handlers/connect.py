@@ -1,7 +1,5 @@
 """Admission of connections: exec, attach, port-forward and proxy present their query as an options object."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from aiohttp import web

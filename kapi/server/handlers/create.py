@@ -1,7 +1,5 @@
 """POST: create."""
 
-from __future__ import annotations
-
 from kapi.registry.alias import stored_kind, to_stored
 from kapi.registry.kind import Kind
 from kapi.registry.options import write_options

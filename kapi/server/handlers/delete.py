@@ -4,8 +4,6 @@ Irreversible: each object of a collection is deleted by its listed uid, and only
 selectors.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Get and list of ComponentStatuses, which are derived from other state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kapi.errors import NotFound

@@ -7,8 +7,6 @@ Irreversible: a pod is evicted after a linearizable read. The deletion is condit
 it is unhealthy.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import orjson

@@ -1,7 +1,5 @@
 """GET: one object, or a list."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kapi.errors import BadRequest

@@ -1,7 +1,5 @@
 """The routes `/kubeling/{why,history,diff,timeline}`, and `asOf` on a get or list. docs/run/why.md describes them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
@@ -113,7 +111,7 @@ def _time(ctx: Context, reader: Reader, name: str, default: int | None = None) -
         return default
     try:
         at = micros(parse_time(value) if ':' in value else moment_of(reader.now) - parse_duration(value))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         expected = 'an age such as 5m or 1h30m, or a time such as 2026-01-31T14:00:00Z'
         raise BadRequest(f'{name}: "{value[:64]}" is invalid: expected {expected}') from None
     if at > reader.now + SKEW_MAX or value.startswith('-'):

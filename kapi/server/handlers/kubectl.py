@@ -9,8 +9,6 @@ object that has the name when it looks. That may rightly be an object whose dele
 Source: kubectl pkg/cmd/wait/delete.go and wait.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kapi.registry.options import ListOptions, list_options

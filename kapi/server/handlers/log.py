@@ -1,7 +1,5 @@
 """`pods/log`: the node agent's log stream, passed through."""
 
-from __future__ import annotations
-
 import aiohttp
 from aiohttp import web
 

@@ -4,8 +4,6 @@ The patch is applied inside the registry's optimistic loop, to a fresh copy each
 different fields never lose each other.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
@@ -171,7 +169,7 @@ class Patch:
         # Merge patches share what they leave alone, and that has passed the schema before.
         kept = {k: new[k] for k in ('spec', 'status') if old.get(k) and new.get(k) is old[k]}
         refused = ', '.join(strict) if self.validation == 'Strict' else ''
-        rest = new | {k: {} for k in kept}
+        rest: Obj = new | {k: {} for k in kept}
         meta = new.get('metadata')
         managed = meta.get('managedFields') if type(meta) is dict else None
         keeps_managers = managed and managed is old['metadata'].get('managedFields')

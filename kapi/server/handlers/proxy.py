@@ -9,8 +9,6 @@ Elsewhere the agents reach private addresses, and those ports of pods that the m
 Source: pkg/registry/core/{pod,service,node}/rest, apimachinery pkg/util/net SplitSchemeNamePort.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import posixpath

@@ -1,7 +1,5 @@
 """`/kubeling/release`: shows the cluster's Kubernetes release, checks a change to another one, and carries it out."""
 
-from __future__ import annotations
-
 import orjson
 
 from kapi.errors import BadRequest, MethodNotAllowed, UnknownPath

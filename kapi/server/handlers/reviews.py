@@ -1,7 +1,5 @@
 """The review resources: access reviews and `SelfSubjectReview`. A POST gets its answer in `status`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Mapping
 
 import orjson

@@ -1,7 +1,5 @@
 """`/scale`: get, put and patch an autoscaling/v1 Scale."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial

@@ -4,8 +4,6 @@ The agent speaks the streaming protocols, over WebSocket (`v5.channel.k8s.io` an
 SPDY/3.1; here only the request for the upgrade is passed on, and the agent's answer to it.
 """
 
-from __future__ import annotations
-
 from urllib.parse import quote, urlencode
 
 from aiohttp import web

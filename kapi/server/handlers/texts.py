@@ -1,7 +1,5 @@
 """The routes `/kubeling/yaml/{write,read,locate}`, which convert for the dashboard. They touch no stored object."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

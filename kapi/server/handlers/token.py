@@ -1,7 +1,5 @@
 """`serviceaccounts/token`: a token for an account, perhaps bound to a pod, secret or node. Source: TokenREST."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import orjson

@@ -1,7 +1,5 @@
 """PUT: replace; also through /status."""
 
-from __future__ import annotations
-
 from kapi.errors import NotFound
 from kapi.registry.alias import stored_kind, to_stored
 from kapi.registry.kind import Kind

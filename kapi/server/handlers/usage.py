@@ -1,7 +1,5 @@
 """`metrics.k8s.io`: get and list of NodeMetrics and PodMetrics, chosen by the selectors of the nodes and pods."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ a watcher's whole work is to write frames, which it shares with its group. Too o
 inside the stream (HTTP 200, one ERROR event), because that is where reflectors look for it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
@@ -97,7 +95,7 @@ async def watch(ctx: Context, kind: Kind) -> web.StreamResponse:
         except (InternalError, Expired) as e:  # a conversion webhook failed in the middle, or a fault was injected
             await response.write(notice(ctx, 'ERROR', to_status(e)))
             await response.write_eof()
-        except (ConnectionResetError, WatchOverflow):
+        except ConnectionResetError, WatchOverflow:
             pass  # the client left, or was too slow and starts again
     finally:
         if watcher is not None:

@@ -3,8 +3,6 @@
 The lines of deleted pods also need `pods/history`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kapi.authz.union import AccessRequest, forbidden

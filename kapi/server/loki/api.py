@@ -4,8 +4,6 @@ The server stores no line. It sends a query, with the user's rights, to the node
 answers, the status is 503. Errors are Status objects.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter, defaultdict

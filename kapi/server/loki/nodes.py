@@ -1,7 +1,5 @@
 """Sends a search to the nodes, and merges their lines."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence

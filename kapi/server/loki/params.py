@@ -1,7 +1,5 @@
 """The parameters of Loki's endpoints, with Loki's defaults. All functions raise QueryError."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from decimal import Decimal
@@ -50,7 +48,7 @@ def moment(query: Query, name: str, default: int) -> int:
         return min(TIME_MAX, int(Decimal(given) * (SECOND if '.' in given or len(given) <= 10 else 1)))
     try:
         micro = nanoseconds(parse_time(given))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise QueryError(f'{name} must be a Unix time or an RFC 3339 time, not "{given}"') from None
     nano = re.search(r'\.\d{6}(\d{1,3})', given)
     return min(TIME_MAX, max(0, micro + (int(nano[1].ljust(3, '0')) if nano else 0)))

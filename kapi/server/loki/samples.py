@@ -1,7 +1,5 @@
 """Evaluates a metric query over the counts of all nodes."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from dataclasses import replace
 

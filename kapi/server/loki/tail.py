@@ -6,8 +6,6 @@ therefore loses and repeats nothing, and a slow client needs no buffer.
 Without an upgrade to WebSocket, each message is one line of JSON. A tail that fails sends a last message with `error`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable

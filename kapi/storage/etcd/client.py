@@ -3,8 +3,6 @@
 Errors are recognised by their text, as etcd's own client does. Source: etcd's api/v3rpc/rpctypes/error.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import ssl
@@ -126,7 +124,7 @@ class Client:
         problems = '; '.join(f'{address}: {problem}' for address, problem in self._problems.items())
         raise StorageUnavailable(f'etcd is unavailable ({problems or "no reply in time"})')
 
-    async def watch(self, key: bytes, end: bytes, revision: int) -> AsyncGenerator[list[messages.KeyChange], None]:
+    async def watch(self, key: bytes, end: bytes, revision: int) -> AsyncGenerator[list[messages.KeyChange]]:
         """Yield etcd's changes from `revision` on, until the member fails or a login is due.
 
         Raises Compacted, EtcdDenied.

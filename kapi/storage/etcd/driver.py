@@ -1,7 +1,5 @@
 """`etcd://a,b,c`: a `Storage` over a `Keyspace`. Adds the prefix to keys and the offset to revisions."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -9,8 +9,6 @@ no progress notifications, which may overtake events before etcd 3.4.31 and 3.5.
 The head's history tells whether a write took effect although its reply was lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
@@ -124,7 +122,7 @@ class Keyspace:
             raise StorageUnavailable('the reply of etcd was lost; the write may have taken effect') from e
         return head.revision if head.value == mark else None
 
-    async def _heads(self, after: int) -> AsyncGenerator[messages.KeyValue, None]:
+    async def _heads(self, after: int) -> AsyncGenerator[messages.KeyValue]:
         """Yield the versions of the head key, which marks each write, after a revision.
 
         Failures of members are bridged.
@@ -137,7 +135,7 @@ class Keyspace:
                         yield head
             await asyncio.sleep(REWATCH_S)
 
-    async def changes(self, after: int) -> AsyncGenerator[tuple[list[messages.KeyChange], bool], None]:
+    async def changes(self, after: int) -> AsyncGenerator[tuple[list[messages.KeyChange], bool]]:
         """Yield the cluster's changes after a revision, across failures of members, and whether there has been one.
 
         Raises Compacted, Replaced, StorageUnavailable.

@@ -1,7 +1,5 @@
 """The status of each etcd member, for `/debug/store` and `kctl store status`."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Any
@@ -26,7 +24,7 @@ class EtcdMembers:
         }
 
     async def reports(self) -> list[dict[str, Any]]:
-        return await asyncio.gather(*map(_report, self._clients, self._clients.values()))
+        return await asyncio.gather(*map(_report, self._clients, self._clients.values(), strict=False))
 
     async def aclose(self) -> None:
         for client in self._clients.values():

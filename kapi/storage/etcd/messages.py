@@ -1,7 +1,5 @@
 """The driver's requests to etcd as bytes, and its replies as tuples."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from kcore import protobuf

@@ -1,7 +1,5 @@
 """`etcd://host[:port],…[/prefix][?parameter=value&…]`. No error repeats a part that could be a password."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from pathlib import Path

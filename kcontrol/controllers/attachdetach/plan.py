@@ -1,7 +1,5 @@
 """Which volumes should be attached where. Pure. Source: pkg/controller/volume/attachdetach, pkg/volume/csi."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 

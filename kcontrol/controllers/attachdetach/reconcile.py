@@ -1,7 +1,5 @@
 """The attach/detach controller: one pass for each node."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 

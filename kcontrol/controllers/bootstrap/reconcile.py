@@ -1,7 +1,5 @@
 """The bootstrap signer and the token cleaner. Source: pkg/controller/bootstrap, cluster-bootstrap/token/jws."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterable

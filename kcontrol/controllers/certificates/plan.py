@@ -3,8 +3,6 @@
 Source: pkg/controller/certificates (approver/sarapprove.go, signer/signer.go, cleaner/cleaner.go).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import datetime, timedelta
 

@@ -3,8 +3,6 @@
 Source: pkg/controller/certificates/{clustertrustbundlepublisher,cleaner}.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The three controllers of CertificateSigningRequests."""
 
-from __future__ import annotations
-
 import base64
 
 from cryptography import x509

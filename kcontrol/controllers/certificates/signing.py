@@ -3,8 +3,6 @@
 Source: pkg/controller/certificates/authority/policies.go; what Go's x509.CreateCertificate leaves out when it is empty.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 

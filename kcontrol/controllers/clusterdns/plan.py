@@ -4,8 +4,6 @@ Names, labels and ports are those of upstream's deployments (cluster/addons/dns/
 are no pods.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, NAMESPACE, PORT, SERVICE

@@ -1,7 +1,5 @@
 """The controller of the cluster's name servers. Without an address for their Service it does nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists

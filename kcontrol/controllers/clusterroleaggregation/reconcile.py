@@ -1,7 +1,5 @@
 """The aggregation controller. Source: pkg/controller/clusterroleaggregation."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import orjson

@@ -4,8 +4,6 @@ Only the latest missed run is started. A Job's name is derived from its schedule
 twice. Source: pkg/controller/cronjob/cronjob_controllerv2.go, utils.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """The CronJob controller."""
 
-from __future__ import annotations
-
 from kclient.confirm import confirm_version, read
 from kclient.errors import AlreadyExists, ApiError, Conflict, Forbidden, NotFound
 from kcontrol.controller import Ctx, Result, controller

@@ -1,7 +1,5 @@
 """When a CronJob is due: the next time, the last one that was missed, and how many were. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 

@@ -5,8 +5,6 @@ ports and volumes.
 Source: pkg/controller/daemon/util/daemonset_util.go, daemon_controller.go (NodeShouldRunDaemonPod).
 """
 
-from __future__ import annotations
-
 from kcontrol.controllers.replicaset.plan import pod_from_template
 from kcontrol.kinds import DAEMONSETS
 from kcontrol.revisions import HASH_LABEL

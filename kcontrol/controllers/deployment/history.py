@@ -4,8 +4,6 @@ Source: pkg/controller/deployment/util/deployment_util.go. Differs: the hash is 
 (upstream hashes a Go memory dump), so ReplicaSet names differ from those that upstream would choose.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterable, Sequence

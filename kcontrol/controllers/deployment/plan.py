@@ -5,8 +5,6 @@ on the version seen, so a stale cache leads to a conflict and a retry, never to 
 Source: pkg/controller/deployment/deployment_controller.go (syncDeployment), rolling.go, recreate.go, sync.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The Deployment controller: claim ReplicaSets, carry out one step of the rollout, write the status."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ available pods below replicas − maxUnavailable.
 Source: pkg/controller/deployment/rolling.go, sync.go (scale).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 

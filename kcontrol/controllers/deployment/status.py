@@ -3,8 +3,6 @@
 Source: pkg/controller/deployment/progress.go, sync.go (calculateStatus), util/deployment_util.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

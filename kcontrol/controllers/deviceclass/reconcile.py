@@ -1,7 +1,5 @@
 """Creates a DeviceClass for each driver below kubeling.dev that has a slice. A real driver's chart brings its own."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 

@@ -3,8 +3,6 @@
 Source: pkg/controller/devicetainteviction.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from datetime import datetime, timedelta
 

@@ -1,7 +1,5 @@
 """Evicts the pods of tainted devices. One controller follows the taints in slices, the other the DeviceTaintRules."""
 
-from __future__ import annotations
-
 import contextlib
 from collections import Counter
 from collections.abc import Callable, Iterable

@@ -4,8 +4,6 @@ A healthy pod is ready, not going away, and not one whose eviction was granted a
 Source: pkg/controller/disruption/disruption.go (getExpectedPodCount, updatePdbStatus).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The disruption controller: keeps the status of budgets, which evictions take from."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from kclient.errors import NotFound

@@ -1,7 +1,5 @@
 """Which pods a Service selects, and which Services select a pod."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kcontrol.controller import Ctx

@@ -3,8 +3,6 @@
 Pure. Source: pkg/controller/endpoint/endpoints_controller.go.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The Endpoints controller: keeps a Service's Endpoints equal to its pods."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kclient.confirm import confirm_absent, read
@@ -79,7 +77,7 @@ async def reconcile(c: Ctx, key: str) -> Result | None:
     change['metadata']['annotations'] = {OVER_CAPACITY: mark, TRIGGER_TIME: triggered}
     try:
         await c.patch(ENDPOINTS, held, change)
-    except (Conflict, NotFound):
+    except Conflict, NotFound:
         raise
     except ApiError as e:
         text = f'Failed to update endpoint {key}: {e}'

@@ -5,8 +5,6 @@ kube-proxy measures its delay from it.
 Source: k8s.io/endpointslice/util/trigger_time_tracker.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kcontrol.controller import Ctx

@@ -4,8 +4,6 @@ Endpoints stay in the slice where they are; new ones fill slices that change any
 slices. Source: staging/src/k8s.io/endpointslice/reconciler.go. Differs: slices are not merged when they become sparse.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Source: pkg/controller/endpointslicemirroring/reconciler.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kcontrol.controllers.endpoints.trigger import TRIGGER_TIME

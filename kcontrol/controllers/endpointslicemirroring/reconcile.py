@@ -1,7 +1,5 @@
 """The mirroring controller."""
 
-from __future__ import annotations
-
 import contextlib
 
 from kclient.errors import Forbidden, NotFound

@@ -1,7 +1,5 @@
 """Creates the claims of pods' generic ephemeral volumes. Source: pkg/controller/volume/ephemeral/controller.go."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists, ApiError

@@ -1,7 +1,5 @@
 """Starts the hub's controllers when the first member joins. Until then nothing is imported, watched or polled."""
 
-from __future__ import annotations
-
 import asyncio
 
 from kcontrol.controller import Ctx, loop

@@ -3,8 +3,6 @@
 Source: kubernetes-sigs/gateway-api, pkg/features, for the names. The API asks for ascending order.
 """
 
-from __future__ import annotations
-
 FEATURES = (
     'BackendTLSPolicy',
     'BackendTLSPolicySANValidation',

@@ -3,8 +3,6 @@
 A GatewayClass must be accepted before its first Gateway exists, and the ingress proxy does not run until then.
 """
 
-from __future__ import annotations
-
 from kcontrol.controller import Ctx, controller
 from kcontrol.controllers.gatewayclass.features import FEATURES
 from kcore.contracts.ingress import CONTROLLER, GATEWAYCLASSES, ConditionVerdict, build_conditions

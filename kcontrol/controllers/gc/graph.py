@@ -6,8 +6,6 @@ cannot have a namespaced owner.
 Source: pkg/controller/garbagecollector/garbagecollector.go, graph_builder.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import Literal

@@ -4,8 +4,6 @@ A dependent that keeps its reference is collected once the owner is gone, althou
 may lack a new dependent, so the server lists every kind first. Upstream trusts its graph.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable, Sequence

@@ -4,8 +4,6 @@ Kinds that appear later (custom resources) are found by looking at discovery aga
 CustomResourceDefinition changes. At Kubernetes' pace each look waits for upstream's timer.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import NoReturn
 
@@ -164,7 +162,7 @@ class Collector:
                 with crew:
                     await self.process(uid)
                 self.queue.forget(uid)
-            except (NotFound, Conflict, Invalid):
+            except NotFound, Conflict, Invalid:
                 self.queue.add_rate_limited(uid, shared=False)
             except ClientError as e:
                 log.warning('object could not be collected', uid=uid, err=f'{type(e).__name__}: {e}')

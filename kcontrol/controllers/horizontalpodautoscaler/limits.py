@@ -6,8 +6,6 @@ Source: pkg/controller/podautoscaler/horizontal.go (stabilizeRecommendation, con
 namesakes with behaviors).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field

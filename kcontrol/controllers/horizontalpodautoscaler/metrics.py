@@ -3,8 +3,6 @@
 Source: pkg/controller/podautoscaler/metrics/client.go, and the clients in k8s.io/metrics.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -291,7 +289,7 @@ def _refusal(code: int, path: str, raw: bytes) -> str:
     """The message of a failed metrics request: the server's own, or else the one that client-go would give."""
     try:
         return str(orjson.loads(raw)['message'])
-    except (orjson.JSONDecodeError, KeyError, TypeError):
+    except orjson.JSONDecodeError, KeyError, TypeError:
         parts = path.split('/')
         group = parts[2]
         resource = parts[6] if len(parts) > 6 else parts[-1]

@@ -1,7 +1,5 @@
 """The HorizontalPodAutoscaler controller: looks every 15 s, writes the target's scale."""
 
-from __future__ import annotations
-
 from kclient.errors import ApiError
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys
 from kcontrol.controllers.horizontalpodautoscaler.limits import Past

@@ -5,8 +5,6 @@ Theory: replicas × (measured ÷ target), but only when the ratio is outside the
 Source: pkg/controller/podautoscaler/replica_calculator.go, metrics/utilization.go.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: pkg/controller/job/backoff_utils.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 

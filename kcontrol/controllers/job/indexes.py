@@ -1,7 +1,5 @@
 """Completion indexes as a Job's status writes them: `0-2,5,7-9`. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from kcore.meta.objects import Obj, annotations_of

@@ -5,8 +5,6 @@ would otherwise stay for ever, and so would its namespace.
 Source: pkg/controller/job/job_controller.go (syncOrphanPod).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kclient.confirm import read

@@ -5,8 +5,6 @@ pod with the highest count keeps its finalizer, so that the count cannot get los
 Source: pkg/controller/job/backoff_utils.go, indexed_job_utils.go (getPodsWithDelayedDeletionPerIndex); KEP-3850.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 

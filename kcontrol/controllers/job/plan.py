@@ -6,8 +6,6 @@ crash between any two of these steps counts nothing twice and forgets nothing.
 Source: pkg/controller/job/job_controller.go (syncJob, trackJobStatusAndRemoveFinalizers), KEP-2307.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime

@@ -3,8 +3,6 @@
 Source: pkg/controller/job/pod_failure_policy.go, success_policy.go.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from typing import Literal
 

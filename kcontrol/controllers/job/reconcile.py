@@ -1,7 +1,5 @@
 """The Job controller: carry out one pass of the plan; delete finished Jobs whose time to live is over."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from types import MappingProxyType

@@ -5,8 +5,6 @@ period is marked invalid. It is deleted after a second period.
 Source: pkg/controller/serviceaccount/legacy_serviceaccount_token_cleaner.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import datetime, timedelta
 from typing import Literal

@@ -1,7 +1,5 @@
 """The cleaner of legacy tokens: looks at all of them once a day."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from datetime import timedelta
@@ -79,7 +77,7 @@ async def _delete(c: Ctx, secret: Obj, account: Obj) -> None:
         if name_of(secret) not in _mounted([pod async for pod in list_in_pages(c.client, PODS, namespace_of(secret))]):
             await c.delete(SECRETS, secret)
             log.info('token is deleted: nobody has used it', object=key_of(secret))
-    except (NotFound, Conflict):
+    except NotFound, Conflict:
         return  # gone, or used a moment ago
     except ApiError as e:
         log.warning('token was not deleted', object=key_of(secret), err=str(e))

@@ -3,8 +3,6 @@
 Source: the documentation of MetalLB ("Usage"), of kube-vip, and of Cilium ("LoadBalancer IP Address Management").
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from kcore.contracts.balancer import ADDRESS_ANNOTATIONS

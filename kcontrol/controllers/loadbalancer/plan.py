@@ -9,8 +9,6 @@ An address in another load balancer's annotation is only a preference. Manifests
 Service that cannot have it gets another one, and a warning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain

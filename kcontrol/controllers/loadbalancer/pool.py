@@ -1,7 +1,5 @@
 """A pool of IPv4 addresses, written as in MetalLB: addresses, ranges and CIDRs. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

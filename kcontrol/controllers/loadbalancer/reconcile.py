@@ -4,8 +4,6 @@ All Services share one key, since an address that one frees may be what another 
 label are those of k8s.io/cloud-provider's service controller.
 """
 
-from __future__ import annotations
-
 import contextlib
 import copy
 from collections.abc import Callable, Iterable

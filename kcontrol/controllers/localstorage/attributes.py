@@ -6,8 +6,6 @@ another driver it is Infeasible.
 Source of the status and of event reasons: external-resizer pkg/modifycontroller, external-provisioner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kclient.errors import NotFound

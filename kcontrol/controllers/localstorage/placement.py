@@ -1,7 +1,5 @@
 """Where the volume of a claim can be made, and what fills it. Every function raises VolumeRefusal."""
 
-from __future__ import annotations
-
 from kcontrol.controller import Ctx
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS, data_of_claim, data_of_snapshot
 from kcontrol.controllers.localstorage.stores import VolumeRefusal, capacity, usage
@@ -59,8 +57,8 @@ def choose_node(c: Ctx, name: str, size: int, storage: Obj, *, selected: str, st
     If `store` is given, the node must serve that volume store.
     """
     if selected:
-        node = c.get(NODES, selected)
-        nodes = [node] if node else []
+        named = c.get(NODES, selected)
+        nodes: list[Obj] = [named] if named else []
     else:
         counts = usage(c).on_node
         nodes = [n for n in c.list(NODES) if condition_is(n, 'Ready') and class_allows_node(storage, labels_of(n))]

@@ -8,8 +8,6 @@ Irreversible: the directory of a claim that went unbound is deleted only if it w
 no volume.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 from collections.abc import Iterable

@@ -7,8 +7,6 @@ If no pod is known to have used the volume, it must fit exactly one machine. Oth
 An agent refuses a directory that contains its home, its data directory or its volume store.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kcontrol.controller import Ctx, Result, Watching, controller, no_keys

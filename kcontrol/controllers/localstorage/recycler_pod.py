@@ -4,8 +4,6 @@ No agent has the directory of such a volume, so a pod mounts it, as upstream's d
 Source: pkg/volume/plugins.go, pkg/volume/util/recyclerclient.
 """
 
-from __future__ import annotations
-
 from kcontrol.controller import Ctx
 from kcontrol.controllers.localstorage.released import confirm_unused
 from kcontrol.controllers.localstorage.stores import VolumeRefusal

@@ -5,8 +5,6 @@ reads of the claim and of the volume with its policy. `Retain` withdraws the ord
 no pod uses the volume.
 """
 
-from __future__ import annotations
-
 from kclient.confirm import confirm_version, outdated_error, read
 from kcontrol.controller import Ctx
 from kcontrol.controllers.localstorage.stores import VolumeRefusal

@@ -7,8 +7,6 @@ Irreversible: a snapshot's content or files are deleted after reads of the snaps
 and a list in which no claim waits for it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 from datetime import UTC, datetime

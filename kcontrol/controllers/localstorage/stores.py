@@ -1,7 +1,5 @@
 """Volume stores and the LocalVolumes in them: which node serves them, and how much space is left."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 from collections.abc import Iterable

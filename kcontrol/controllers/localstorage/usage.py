@@ -1,7 +1,5 @@
 """Running sums over the LocalVolumes, so that a new volume costs the same in a full store as in an empty one. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from kcore.meta.objects import Obj, name_of, status_of

@@ -4,8 +4,6 @@ Pods go first and alone: what they use (service accounts, secrets, claims, polic
 Source: pkg/controller/namespace/deletion/namespaced_resources_deleter.go, status_condition_utils.go; KEP-5080.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The Namespace controller: delete the content through discovery, say what is left, remove the finalizer."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 from functools import partial
@@ -123,7 +121,7 @@ async def _delete_collection(c: Ctx, resource: Resource, namespace: str) -> bool
         page = await delete_page()
         while more := (page.get('metadata') or {}).get('continue'):
             page = await delete_page(continue_=more)
-    except (NotFound, MethodNotAllowed):
+    except NotFound, MethodNotAllowed:
         return False
     return True
 

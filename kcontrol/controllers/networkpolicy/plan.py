@@ -1,7 +1,5 @@
 """Computes the EndpointSlices that list the pods of a NetworkPolicy's peer group. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

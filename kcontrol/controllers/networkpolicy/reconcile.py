@@ -1,7 +1,5 @@
 """Two controllers: one keeps the EndpointSlices of peer groups, one marks policies that miss some of their pods."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Chooses the pod CIDR of a node. Pure; the nodes are the only record, so a restart forgets nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kcore.contracts.private import NODE_PREFIX

@@ -1,7 +1,5 @@
 """The node IPAM controller: writes `spec.podCIDR` and `spec.podCIDRs` of nodes that have none."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kcontrol.controller import Ctx, Result, controller

@@ -6,8 +6,6 @@ zone that lost most of its nodes more likely has a network problem than dead nod
 Source: pkg/controller/nodelifecycle/node_lifecycle_controller.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime

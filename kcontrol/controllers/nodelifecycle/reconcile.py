@@ -3,8 +3,6 @@
 A pass examines the nodes that changed, are not ready or are silent. Healthy nodes cost one comparison each.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Coroutine
@@ -171,7 +169,7 @@ async def _tried(monitor: Monitor, node: Obj, step: Coroutine[None, None, Obj | 
     """Await one node's update, and log its failure, so that it does not stop the other nodes."""
     try:
         return await step
-    except (NotFound, Conflict):
+    except NotFound, Conflict:
         pass  # changed or gone meanwhile: the change brings the next pass
     except ApiError as e:
         log.warning('node could not be updated', node=name_of(node), err=str(e))
@@ -267,5 +265,5 @@ async def _mark_pods(c: Ctx, node: Obj) -> None:
         c.event(pod, 'Warning', 'NodeNotReady', 'Node is not ready')
         try:
             await c.patch_status(PODS, pod, status)
-        except (NotFound, Conflict):
+        except NotFound, Conflict:
             continue

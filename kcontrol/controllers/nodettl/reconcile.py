@@ -1,7 +1,5 @@
 """The TTL controller. Source: pkg/controller/ttl/ttl_controller.go."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key

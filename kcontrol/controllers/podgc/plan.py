@@ -1,7 +1,5 @@
 """Which pods to remove by force. Pure. Source: pkg/controller/podgc/gc_controller.go."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum

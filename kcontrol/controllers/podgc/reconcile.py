@@ -1,7 +1,5 @@
 """The pod garbage collector: looks over all pods now and then."""
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 import structlog
@@ -57,7 +55,7 @@ async def sweep(c: Ctx, missing: dict[str, float]) -> int:
             await _remove(c, one)
             removed += 1
             c.figures.count(FORCED_DELETIONS, namespace_of(one.pod), one.label)
-        except (NotFound, Conflict):
+        except NotFound, Conflict:
             continue
         except ApiError as e:
             c.figures.count(FORCED_ERRORS, namespace_of(one.pod), one.label)

@@ -3,8 +3,6 @@
 The API server, which has CEL and the schemas, adds the warnings to this write.
 """
 
-from __future__ import annotations
-
 from kcontrol.controller import Ctx, controller
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import status_of

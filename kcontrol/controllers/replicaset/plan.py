@@ -6,8 +6,6 @@ Ages are compared by order of magnitude only, so that a scale-down does not alwa
 Source: pkg/controller/controller_utils.go (ActivePodsWithRanks), pkg/controller/replicaset/replica_set_utils.go.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Sequence

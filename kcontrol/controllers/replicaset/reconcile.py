@@ -3,8 +3,6 @@
 The decisions are pure functions in `plan.py`. Upstream's counterpart is syncReplicaSet in pkg/controller/replicaset.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kcontrol.adoption import adopt_and_release

@@ -1,7 +1,5 @@
 """The ReplicationController controller: a ReplicaSet's reconcile over another kind."""
 
-from __future__ import annotations
-
 from kcontrol.controller import Ctx, Result, controller
 from kcontrol.controllers.replicaset.reconcile import reconcile_replicas
 from kcore.meta.gvk import PODS, Resource

@@ -1,7 +1,5 @@
 """The claims that a pod needs, and when it needs them no more. Pure. Source: pkg/controller/resourceclaim."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kcore.meta.devices import POD_CLAIM_NAME, RESOURCECLAIMS

@@ -1,7 +1,5 @@
 """Gives pods their generated claims, and takes claims back from the pods that have ended."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 

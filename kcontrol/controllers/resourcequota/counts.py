@@ -1,7 +1,5 @@
 """Keeps each quota's usage equal to the caches, at a cost that depends only on what has changed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kclient.informer import Informer

@@ -3,8 +3,6 @@
 The arithmetic is shared with admission: `kcore/meta/quota.py`. Source: pkg/controller/resourcequota.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container
 from decimal import Context, Decimal
 

@@ -1,7 +1,5 @@
 """The ResourceQuota controller: counts what a namespace uses; admission keeps the count from growing too far."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The root CA publisher: keeps the ConfigMap equal to the authority that our own kubeconfig trusts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists, ApiError, Forbidden

@@ -1,7 +1,5 @@
 """The ServiceAccount controller: creates `default` in every active namespace, and recreates it if deleted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kclient.errors import AlreadyExists, Forbidden

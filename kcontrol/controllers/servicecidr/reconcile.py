@@ -7,8 +7,6 @@ Source: pkg/controller/servicecidrs. Differs: it reads the Services, which are c
 IPAddresses. A range that overlaps reserved addresses does not become ready.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from copy import deepcopy
 

@@ -3,8 +3,6 @@
 Source: pkg/controller/statefulset/stateful_set_utils.go.
 """
 
-from __future__ import annotations
-
 from kcontrol.controllers.replicaset.plan import pod_from_template
 from kcontrol.kinds import STATEFULSETS
 from kcontrol.revisions import HASH_LABEL, with_template_of

@@ -6,8 +6,6 @@ down to the partition, as many pods at a time as `maxUnavailable` allows.
 Source: pkg/controller/statefulset/stateful_set_control.go (updateStatefulSet).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The StatefulSet controller."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 

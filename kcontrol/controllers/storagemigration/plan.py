@@ -3,8 +3,6 @@
 Source: pkg/controller/storageversionmigrator/migrationrunner.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Source: pkg/controller/storageversionmigrator. Differs: one controller does the 
 of its own. It also patches objects that are newer than the migration, because a deletion marks one in its old version.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 

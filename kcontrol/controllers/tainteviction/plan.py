@@ -4,8 +4,6 @@ Differs: the time of a toleration runs from the taint's `timeAdded`, so that a n
 taint without one (`kubectl taint` writes none) counts from the moment at which it was first seen.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """The taint eviction controller: deletes pods when the time that they tolerate has passed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kclient.confirm import confirm_version

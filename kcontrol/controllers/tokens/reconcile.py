@@ -5,8 +5,6 @@ Only the API server holds the signing key, so it adds the token to this controll
 lasts ten years.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 from collections.abc import Iterable

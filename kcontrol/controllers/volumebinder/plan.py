@@ -6,8 +6,6 @@ A claim that waits for its first consumer is left to the scheduler, which reserv
 Source: pkg/controller/volume/persistentvolume/pv_controller.go, index.go (findBestMatchForClaim).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Literal

@@ -1,7 +1,5 @@
 """The binder's two controllers, one for claims and one for volumes, and the expander."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kclient.confirm import confirm_version, read

@@ -3,8 +3,6 @@
 Source: pkg/controller/volume/pvcprotection, pvprotection, vacprotection.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 from copy import deepcopy

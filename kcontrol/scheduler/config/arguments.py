@@ -3,8 +3,6 @@
 Source: pkg/scheduler/apis/config/v1/defaults.go, validation/validation_pluginargs.go.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable

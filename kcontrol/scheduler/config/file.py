@@ -1,7 +1,5 @@
 """A KubeSchedulerConfiguration (kubescheduler.config.k8s.io/v1) becomes a `Policy`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Literal, Self

@@ -6,8 +6,6 @@ A plugin's `preFilter` and `preScore` steps run exactly when its `filter` and `s
 Source: pkg/scheduler/apis/config/v1/default_plugins.go; framework/runtime/framework.go expandMultiPointPlugins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from pydantic import Field

@@ -18,8 +18,6 @@ A parked pod is tried again when its own spec or labels change, or for a queuein
 A pod that has preempted others is also tried again after a change on its nominated node.
 """
 
-from __future__ import annotations
-
 from kcontrol.scheduler.framework import Plugin, Policy, Profile
 from kcontrol.scheduler.plugins import (
     allocation,

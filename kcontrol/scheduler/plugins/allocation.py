@@ -4,8 +4,6 @@ The default profile runs two of them for every pod and load, so they have an inl
 Source of the formulas: pkg/scheduler/framework/plugins/noderesources (v1.36).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from math import floor

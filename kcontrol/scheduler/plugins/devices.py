@@ -9,8 +9,6 @@ If an attempt ends before it has seen all nodes, the next one goes on with the o
 pod from every node, and no other pod uses it, the claim is deallocated and the pod is tried again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import reduce
 from operator import or_

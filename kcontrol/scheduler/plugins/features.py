@@ -1,7 +1,5 @@
 """NodeDeclaredFeatures: a pod runs only on nodes that declare the features it needs. Source: KEP-5328."""
 
-from __future__ import annotations
-
 from kcontrol.scheduler.cache import Cache
 from kcontrol.scheduler.framework import ClusterEvent, Filter, Plugin, Rejection
 from kcontrol.scheduler.nodeinfo import NodeInfo

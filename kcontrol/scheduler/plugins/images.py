@@ -4,8 +4,6 @@ An image counts by its size times the share of nodes that have it, so that the f
 all of its pods. Source: pkg/scheduler/framework/plugins/imagelocality.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from kcontrol.scheduler.cache import Cache

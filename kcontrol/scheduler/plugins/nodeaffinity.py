@@ -1,7 +1,5 @@
 """NodeAffinity: `spec.nodeSelector` and node affinity, required and preferred."""
 
-from __future__ import annotations
-
 from functools import reduce
 from operator import add, or_
 

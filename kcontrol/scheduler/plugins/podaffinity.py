@@ -5,8 +5,6 @@ their required affinity (with `hard_weight`) count for the score.
 Source: Kubernetes documentation, "Assigning Pods to Nodes"; the first pod of a self-affine group may go anywhere.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from operator import add

@@ -1,7 +1,5 @@
 """NodePorts: two pods cannot have the same port of one host; `0.0.0.0` collides with every address."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 from kcontrol.scheduler.cache import Cache

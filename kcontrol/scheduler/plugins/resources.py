@@ -1,7 +1,5 @@
 """NodeResourcesFit: a pod's requests must fit into what is left of a node's `allocatable`."""
 
-from __future__ import annotations
-
 from collections.abc import Container
 from functools import lru_cache, partial
 

@@ -5,8 +5,6 @@ and the built-in defaults for pods of a Service or workload (hostname 3, zone 5)
 Source: KEP-895, KEP-3022 (minDomains), KEP-3094 (node inclusion policies), KEP-1258 (default constraints).
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Sequence
 from operator import add

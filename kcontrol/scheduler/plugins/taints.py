@@ -1,7 +1,5 @@
 """TaintToleration: NoSchedule and NoExecute keep pods off, PreferNoSchedule counts against a node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from operator import add

@@ -1,7 +1,5 @@
 """NodeUnschedulable: a cordoned node takes only pods that tolerate being unscheduled from it."""
 
-from __future__ import annotations
-
 from kcontrol.scheduler.cache import Cache
 from kcontrol.scheduler.framework import ClusterEvent, Filter, Plugin, Rejection
 from kcontrol.scheduler.nodeinfo import NodeInfo

@@ -4,8 +4,6 @@ A driver with `preventPodSchedulingIfMissing` must be listed there.
 Source: pkg/scheduler/framework/plugins/nodevolumelimits/csi.go. Volumes that are still attached count, too.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 

@@ -3,8 +3,6 @@
 Source: pkg/scheduler/framework/plugins/volumerestrictions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kcontrol.scheduler.cache import Cache

@@ -1,7 +1,5 @@
 """VolumeBinding: a pod runs where its bound volumes are, and where volumes for its other claims can be had."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kcontrol.scheduler.cache import Cache

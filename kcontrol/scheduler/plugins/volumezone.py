@@ -3,8 +3,6 @@
 Source: pkg/scheduler/framework/plugins/volumezone. `a__b` names several zones. A node without any such label passes.
 """
 
-from __future__ import annotations
-
 from kcontrol.scheduler.cache import Cache
 from kcontrol.scheduler.framework import Filter, Plugin, Rejection
 from kcontrol.scheduler.nodeinfo import REGION, ZONE, NodeInfo

@@ -6,8 +6,6 @@ estimate. `string.split(string) list<string>` is a method, `ip/isCanonical(strin
 number of arguments.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

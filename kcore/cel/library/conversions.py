@@ -3,8 +3,6 @@
 Source: cel-go common/types (ConvertToType), ext/formatting.go; the cel-spec's tests of conversions and timestamps.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

@@ -3,8 +3,6 @@
 Source: cel-go ext/{math,encoders}.go.
 """
 
-from __future__ import annotations
-
 import base64
 import math
 import operator

@@ -1,7 +1,5 @@
 """Named formats: `format.dns1123Label().validate(text)`. Source: apiserver pkg/cel/library/format.go."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Lists, and lists as sets. Source: apiserver pkg/cel/library/lists.go, cel-go ext/{lists,sets}.go."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable
 from functools import partial
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """IP addresses, CIDRs and URLs. Source: apiserver pkg/cel/library/{ip,cidr,urls}.go; Go's net/netip and net/url."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from urllib.parse import parse_qs, quote, unquote_to_bytes

@@ -1,7 +1,5 @@
 """Operators, `size`, `type` and optional values. Source: the CEL language definition; cel-go cel/library.go."""
 
-from __future__ import annotations
-
 import math
 import operator
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Strings and regular expressions. Source: cel-go ext/strings.go (version 2), apiserver pkg/cel/library/regex.go."""
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What the modules of the library share."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Timestamps and durations, to the nanosecond. Source: cel-go common/types/{timestamp,duration}.go."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
@@ -95,7 +93,7 @@ def _zone(name: str) -> tzinfo:
             return ZoneInfo(name) if name else UTC
         east = timedelta(hours=int(offset[2]), minutes=int(offset[3]))
         return timezone(-east if offset[1] == '-' else east)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         raise EvalError(f'unknown time zone {name}') from None
 
 

@@ -1,7 +1,5 @@
 """Quantities and semantic versions. Source: apiserver pkg/cel/library/{quantity,semverlib}.go; semver.org 2.0.0."""
 
-from __future__ import annotations
-
 import operator
 import re
 from dataclasses import dataclass, field

@@ -6,8 +6,6 @@ syncs fail, `capacity` makes appends fail half way with ENOSPC, `latency_s` make
 rest. Handles from before a crash are dead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import io
@@ -16,11 +14,10 @@ import random
 from collections.abc import Callable
 from copy import deepcopy
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from kcore.env.disk import FILE_BYTES_MAX, read_whole
 
-T = TypeVar('T')
 SECTOR = 512
 LATENCY_S = 0.0002
 
@@ -179,7 +176,7 @@ class SimDisk:
         file.reserved = preallocate > 0
         return SimAppendFile(self, file)
 
-    async def offload(self, call: Callable[..., T], *args: Any) -> T:
+    async def offload[T](self, call: Callable[..., T], *args: Any) -> T:
         await asyncio.sleep(self.latency_s * (0.5 + self._rng.random()))
         return call(*args)
 
@@ -187,7 +184,7 @@ class SimDisk:
     def quick(self) -> bool:
         return self.prompt and self.latency_s <= LATENCY_S
 
-    async def sync_soon(self, call: Callable[..., T], *args: Any) -> T:
+    async def sync_soon[T](self, call: Callable[..., T], *args: Any) -> T:
         if self.quick:
             return self.sync_now(call, *args)
         now = asyncio.get_running_loop().time
@@ -198,7 +195,7 @@ class SimDisk:
             await asyncio.sleep(self.processor_wait_s)
         return result
 
-    def sync_now(self, call: Callable[..., T], *args: Any) -> T:
+    def sync_now[T](self, call: Callable[..., T], *args: Any) -> T:
         self.last_sync_s = 0.0
         return call(*args)
 

@@ -1,7 +1,5 @@
 """Builds the parts of one simulated host from a seed."""
 
-from __future__ import annotations
-
 import random
 import uuid
 from collections.abc import Callable

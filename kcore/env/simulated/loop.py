@@ -4,8 +4,6 @@ Only steps of tasks are shuffled: `call_soon` promises first in, first out, and 
 CPython's private `_ready` and `_run_once`; a test of its own pins them. Threads are outside virtual time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """There are no child processes in the simulation; a component that needs one gets the error of a missing program."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Sequence

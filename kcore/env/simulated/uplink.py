@@ -4,8 +4,6 @@ Connections take turns, one segment each, as TCP's flows come to share a link. A
 round trips late, and holds up those behind it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections import deque

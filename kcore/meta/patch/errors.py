@@ -1,7 +1,5 @@
 """Why a patch cannot be applied."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 
@@ -39,5 +37,5 @@ class PatchTooLarge(PatchError):
 def guarded(merge: Callable[[], Any]) -> Any:
     try:
         return merge()
-    except (RecursionError, orjson.JSONEncodeError):
+    except RecursionError, orjson.JSONEncodeError:
         raise BadPatch('the patch is nested too deeply') from None

@@ -1,7 +1,5 @@
 """JSON Patch: a list of operations. Source: RFC 6902, as evanphx/json-patch 4 reads it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any

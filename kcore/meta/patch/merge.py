@@ -1,7 +1,5 @@
 """JSON Merge Patch. Source: RFC 7386, as evanphx/json-patch 4 reads it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

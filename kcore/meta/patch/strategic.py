@@ -5,8 +5,6 @@ Its directives are `$patch: delete|replace`, `$setElementOrder/<list>`, `$delete
 Source: apimachinery/pkg/util/strategicpatch/patch.go.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Collection
 from typing import Any, cast

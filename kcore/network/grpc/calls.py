@@ -1,7 +1,5 @@
 """A call as its handler sees it, and the limits on the memory that a server's calls hold."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from abc import ABC, abstractmethod

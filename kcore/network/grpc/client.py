@@ -1,7 +1,5 @@
 """A gRPC client: concurrent calls on one HTTP/2 connection."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Sequence

@@ -1,7 +1,5 @@
 """The service `grpc.health.v1.Health`. Source: grpc/doc/health-checking.md."""
 
-from __future__ import annotations
-
 from kcore import protobuf
 from kcore.network.grpc.status import Code, GrpcError
 

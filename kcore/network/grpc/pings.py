@@ -1,7 +1,5 @@
 """The pings of a server's connection: its own, which find a dead client, and those of Go's clients."""
 
-from __future__ import annotations
-
 import asyncio
 
 import structlog

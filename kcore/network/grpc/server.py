@@ -1,7 +1,5 @@
 """The server's side: each stream of a connection becomes a call. The texts of refusals are those of grpc-go."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 import zlib
@@ -188,7 +186,7 @@ class GrpcCall(Call):
         if is_compressed and self.metadata.get(b'grpc-encoding') != b'gzip':
             name = self.metadata.get(b'grpc-encoding', b'')[:100].decode(errors='replace')
             raise GrpcError(Code.UNIMPLEMENTED, f'grpc: Decompressor is not installed for grpc-encoding "{name}"')
-        return size
+        return int(size)
 
     def _check_size(self) -> None:
         if len(self._buffer) >= PREFIX_BYTES and len(self._buffer) > PREFIX_BYTES + self._next_size():

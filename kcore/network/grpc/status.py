@@ -1,7 +1,5 @@
 """How a call ends, and the prefix of its messages. Pure."""
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable
 from enum import IntEnum

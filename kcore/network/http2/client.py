@@ -1,7 +1,5 @@
 """One connection of a client: it opens streams, and hands their headers to a subclass."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import cast
 

@@ -4,8 +4,6 @@ For a get of client-go, the decoder of `hpack` takes 25 µs, a tenth of the requ
 A test compares the two. The tables of the RFC are private to `hpack`, so they are read off what it encodes and decodes.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import zlib
@@ -48,7 +46,7 @@ class Decoder:
         """Decode an HPACK block into header fields. Raises Violation."""
         try:
             found = self._fields(block)
-        except (IndexError, HPACKDecodingError):
+        except IndexError, HPACKDecodingError:
             raise Violation('the headers cannot be decoded', Code.COMPRESSION_ERROR) from None
         at_most = len(found) * (TABLE_BYTES_MAX + FIELD_BYTES) + 2 * len(block)
         if at_most > self._head_bytes_max and sum(map(_size, found)) > self._head_bytes_max:

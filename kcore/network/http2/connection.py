@@ -1,7 +1,5 @@
 """What both sides of a connection do: they read frames, keep the limits, and pass bodies on to their streams."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import ABC, abstractmethod
 from collections import OrderedDict

@@ -1,7 +1,5 @@
 """Header fields: the rules for those of a request, and the encoding of ours. Pure. Source: RFC 9113 (8), RFC 7541."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable
 from functools import lru_cache

@@ -1,7 +1,5 @@
 """The frames of HTTP/2 and its errors. Pure."""
 
-from __future__ import annotations
-
 import struct
 from enum import IntEnum
 

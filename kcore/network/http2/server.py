@@ -1,7 +1,5 @@
 """One connection of a server: it checks each request, and hands it to a subclass."""
 
-from __future__ import annotations
-
 import asyncio
 from abc import abstractmethod
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Streams, and the output that they share: flow control in both directions."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict, deque
 from collections.abc import Callable, Sequence

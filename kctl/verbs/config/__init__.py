@@ -1,7 +1,5 @@
 """`kctl config`: show the kubeconfig, and select, rename and delete its entries. Source: kubectl pkg/cmd/config."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

@@ -1,7 +1,5 @@
 """The subcommands of `kctl config` that set and unset fields. Source: kubectl pkg/cmd/config/set*.go, unset.go."""
 
-from __future__ import annotations
-
 import base64
 import os
 from pathlib import Path

@@ -5,8 +5,6 @@ new one goes into the first file that exists.
 Source: client-go tools/clientcmd/config.go (ModifyConfig, GetDefaultFilename), api/v1/types.go.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import os

@@ -3,8 +3,6 @@
 Source of the rules and texts: kubectl pkg/cmd/cp.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 from concurrent.futures import ThreadPoolExecutor

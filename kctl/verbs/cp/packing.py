@@ -1,7 +1,5 @@
 """Makes the tar stream of a local file or folder, piece by piece."""
 
-from __future__ import annotations
-
 import grp
 import os
 import pwd

@@ -4,8 +4,6 @@ Only folders and plain files are made. Below the target no symbolic link is foll
 A file gets its name when it is complete, so a cut stream leaves no short file, and keeps the older one.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os
@@ -66,7 +64,7 @@ def unpack(pipe: IO[bytes], source: str, target: str) -> None:
         with tarfile.TarFile(fileobj=cast(IO[bytes], stream)) as archive:
             for entry in archive:
                 copy.add(archive, entry)
-    except (tarfile.TarError, ValueError):  # ValueError: a name with a zero byte, or a number that is none
+    except tarfile.TarError, ValueError:  # ValueError: a name with a zero byte, or a number that is none
         raise CommandError(CORRUPTED) from None
     if stream.last_read != bytes(tarfile.BLOCKSIZE):
         raise CommandError(CORRUPTED)

@@ -1,7 +1,5 @@
 """`kctl create -f`, and the subcommands that make an object of one kind from flags."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

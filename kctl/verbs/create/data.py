@@ -3,8 +3,6 @@
 Source: kubectl pkg/cmd/create/create_configmap.go, create_secret*.go.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import ssl

@@ -1,7 +1,5 @@
 """The part that the subcommands of `kctl create` share: the name, the common flags, and sending the object."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import wraps

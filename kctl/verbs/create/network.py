@@ -3,8 +3,6 @@
 Source: kubectl pkg/cmd/create/create_service.go, create_ingress.go.
 """
 
-from __future__ import annotations
-
 import re
 
 import click

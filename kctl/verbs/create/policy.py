@@ -3,8 +3,6 @@
 Source: kubectl pkg/cmd/create/create_quota.go, create_priorityclass.go, create_pdb.go.
 """
 
-from __future__ import annotations
-
 import re
 
 import click

@@ -3,8 +3,6 @@
 Source: kubectl pkg/cmd/create/create_role.go, create_clusterrole.go, create_rolebinding.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

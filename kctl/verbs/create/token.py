@@ -1,7 +1,5 @@
 """`kctl create token`: a token of a ServiceAccount. Source: kubectl pkg/cmd/create/create_token.go."""
 
-from __future__ import annotations
-
 import sys
 from typing import Any
 

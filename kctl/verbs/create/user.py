@@ -1,7 +1,5 @@
 """`kctl create user`: a key, a certificate that the cluster signs for it, and a kubeconfig with both."""
 
-from __future__ import annotations
-
 import re
 
 import click

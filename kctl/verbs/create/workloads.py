@@ -3,8 +3,6 @@
 Source: kubectl pkg/cmd/create/create_deployment.go, create_job.go, create_cronjob.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

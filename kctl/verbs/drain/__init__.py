@@ -6,8 +6,6 @@ Irreversible: pods are evicted by their uid, once the node is cordoned and a com
 not allow.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

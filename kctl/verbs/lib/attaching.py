@@ -3,8 +3,6 @@
 Source: kubectl pkg/cmd/run/run.go (handleAttachPod).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

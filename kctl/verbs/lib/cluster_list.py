@@ -1,7 +1,5 @@
 """`kctl cluster list`: the clusters that run on this machine, and the user's stopped ones."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

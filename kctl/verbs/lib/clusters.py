@@ -1,7 +1,5 @@
 """What the verbs of `kctl cluster` share: the data directory, errors of one line, and words of other tools."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys
@@ -16,7 +14,6 @@ from kcore import imports, log
 from kcore.env import Env
 from kcore.tasks import causes
 from kctl.verbs.lib import forwarding
-from kctl.verbs.lib.flags import F
 from kctl.verbs.lib.session import GlobalFlags
 from kctl.verbs.lib.suggestions import AdvisingGroup
 from kubeling.cluster.directory import started
@@ -47,7 +44,7 @@ NEW_FILE = _NotEmpty(click.Path(readable=False, path_type=Path))
 EXISTING_FILE = _NotEmpty(click.Path(exists=True, dir_okay=False, path_type=Path))
 
 
-def from_options(command: F) -> F:
+def from_options[F: Callable[..., Any]](command: F) -> F:
     """Add `--from` and `--trust` to a command, as its parameters `source` and `trust`."""
     trust = click.option(
         '--trust', is_flag=True, help='With --from: let the file have pods that reach this machine, and any size.'
@@ -62,7 +59,7 @@ def from_options(command: F) -> F:
     return source(trust(command))
 
 
-def data_dir_option(
+def data_dir_option[F: Callable[..., Any]](
     default: Path | Callable[[], Path], also: str = '', meant: Callable[[click.Context, Path], Path] | None = None
 ) -> Callable[[F], F]:
     """The option `--data-dir`. meant: may choose another directory."""
@@ -130,7 +127,7 @@ def meant_data(ctx: click.Context, usual: Path, *, only_shows: bool) -> Path:
     return usual
 
 
-def _forwarded(option: Callable[[Any], Any]) -> Callable[[F], F]:
+def _forwarded[F: Callable[..., Any]](option: Callable[[Any], Any]) -> Callable[[F], F]:
     """Add a `--data-dir` to a command, which then runs inside the container of a cluster that has one."""
 
     def decorate(command: F) -> F:

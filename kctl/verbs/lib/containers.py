@@ -1,7 +1,5 @@
 """The container of a pod that `logs`, `exec` and `run` mean."""
 
-from __future__ import annotations
-
 from kclient.blocking.errors import CommandError
 from kcore.meta.objects import Obj
 from kctl.verbs.lib.session import warn

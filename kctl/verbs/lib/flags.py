@@ -3,19 +3,15 @@
 Source: the README of spf13/pflag, "Command line flag syntax".
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
 from kclient.blocking.errors import UnsupportedUsage
 from kctl.verbs.lib import completing, kubectl_only, overrides
-
-F = TypeVar('F', bound=Callable[..., Any])
 
 TRUE = ('1', 't', 'T', 'true', 'True', 'TRUE')
 FALSE = ('0', 'f', 'F', 'false', 'False', 'FALSE')
@@ -144,7 +140,7 @@ def listed(ctx: click.Context, option: click.Parameter, values: Sequence[str]) -
     return tuple(part for value in values for part in value.split(',') if part)
 
 
-def together(*options: Callable[[F], F]) -> Callable[[F], F]:
+def together[F: Callable[..., Any]](*options: Callable[[F], F]) -> Callable[[F], F]:
     def decorate(command: F) -> F:
         for option in reversed(options):
             command = option(command)
@@ -153,7 +149,7 @@ def together(*options: Callable[[F], F]) -> Callable[[F], F]:
     return decorate
 
 
-def without_effect(*names: str, switches: Sequence[str] = ()) -> Callable[[F], F]:
+def without_effect[F: Callable[..., Any]](*names: str, switches: Sequence[str] = ()) -> Callable[[F], F]:
     """Hidden options for flags that kubectl accepts for a verb, and that do nothing there."""
     return together(
         *(click.option(name, is_flag=name in switches, hidden=True, expose_value=False) for name in (*names, *switches))

@@ -1,7 +1,5 @@
 """Forwards a command line to the container of a cluster with `--in docker` or `--in podman`."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Sequence
 from pathlib import Path

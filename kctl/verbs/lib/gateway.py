@@ -4,8 +4,6 @@ A browser does not trust the cluster's certificate authority and cannot read a k
 random token instead. There is no cookie, so other pages and other users of the machine cannot use it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
@@ -125,7 +123,7 @@ class Gateway:
                 await response.prepare(request)
                 async for chunk in answer.content.iter_any():
                     await response.write(chunk)
-            except (aiohttp.ClientError, ConnectionError):
+            except aiohttp.ClientError, ConnectionError:
                 if request.transport is not None:  # without the final chunk, so the browser sees the break
                     request.transport.abort()
             return response

@@ -1,7 +1,5 @@
 """What `why`, `history`, `diff` and `get --as-of` share: times, requests, and changes as text."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -37,7 +35,7 @@ def moment(text: str) -> str:
         if re.match(r'\d{4}-', text):
             return format_micro(datetime.fromisoformat(text).astimezone())
         return text and f'{parse_seconds(text):f}s'
-    except (ValueError, OverflowError, CommandError):
+    except ValueError, OverflowError, CommandError:
         expected = 'an age such as 5m, 1h30m or 1d, or a time such as "2026-01-31 14:00"'
         raise CommandError(f'invalid time "{text}": expected {expected}') from None
 

@@ -3,8 +3,6 @@
 Source: the help of kubectl 1.34, and its hidden flag `--record`.
 """
 
-from __future__ import annotations
-
 from kclient.blocking.errors import UnsupportedUsage
 
 VERBS = ('attach', 'autoscale', 'certificate', 'debug', 'kustomize', 'plugin')

@@ -3,8 +3,6 @@
 Source of its end: client-go tools/portforward/portforward.go, handleConnection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -4,8 +4,6 @@ Context costs up to two requests for each match, and `--tail` counts only the ma
 only by the lines that were already written.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Creates the objects that a command has made; shared by `create`, `run` and `expose`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

@@ -5,8 +5,6 @@ The flags are no options of click, so a verb may have its own flag of the same n
 Source: client-go tools/clientcmd/client_config.go (getContext, getAuthInfo, getCluster).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The passphrase of a backup, from a file, the environment or a prompt."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

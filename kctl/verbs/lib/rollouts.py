@@ -3,8 +3,6 @@
 Source: kubectl pkg/polymorphichelpers (rollout_status.go, history.go, rollback.go).
 """
 
-from __future__ import annotations
-
 import copy
 from typing import Any
 

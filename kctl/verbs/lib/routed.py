@@ -1,7 +1,5 @@
 """Connections for upgrades that reach the API server as requests do: by its proxy, and with its TLS server name."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

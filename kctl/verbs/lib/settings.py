@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Iterable
 from functools import wraps
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -24,7 +24,6 @@ from kubeling.cluster.settings.overrides import Overrides, with_user_defaults
 if TYPE_CHECKING:
     from kubeling.cluster.settings.configfile import ConfigFile, OptionKey
 
-R = TypeVar('R')
 COMMAND_LINE_ONLY = frozenset({'config', 'data-dir', 'from', 'moved', 'recover', 'trust', 'user-ids'})
 """The options that kubeling.yaml cannot give."""
 
@@ -58,7 +57,7 @@ class SettingOption(click.Option):
         return given
 
 
-def settings_options(which: Command) -> Callable[[Callable[..., R]], Callable[..., R]]:
+def settings_options[R](which: Command) -> Callable[[Callable[..., R]], Callable[..., R]]:
     """Add the options of a command's settings. The command gets them as one parameter, `given`."""
     own = [setting for setting in SETTINGS.values() if which in setting.commands]
 

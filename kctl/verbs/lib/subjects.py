@@ -1,7 +1,5 @@
 """The flags that name the subjects of a role binding."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Names the right command when a word is mistyped, stands at the wrong level, or is a habit from another tool."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The list of commands in a group's help."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Mapping
 

@@ -8,8 +8,6 @@ The patch is kubectl's also where that is odd, as for a repeated merge key: a ma
 Source: apimachinery/pkg/util/strategicpatch/patch.go and jsonmergepatch/patch.go.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The client's side of a port-forward: an upgraded connection to the API server that carries SPDY streams."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -3,8 +3,6 @@
 Source: kubectl pkg/cmd/create/create_configmap.go, pkg/cmd/util/env_file.go.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Iterator, Sequence

@@ -51,5 +51,5 @@ def states(session: Session, target: Target, timeout_s: float | None) -> Iterato
                     break
                 if event['type'] != 'BOOKMARK':
                     yield None if event['type'] == 'DELETED' else event['object']
-        except (Refused, Unreachable):
+        except Refused, Unreachable:
             threading.Event().wait(RETRY_S)

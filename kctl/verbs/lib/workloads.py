@@ -3,8 +3,6 @@
 Source: kubectl pkg/util/podutils (ByLogging, ActivePods), pkg/polymorphichelpers (GetFirstPod).
 """
 
-from __future__ import annotations
-
 import threading
 
 from kclient.blocking.errors import CommandError

@@ -1,7 +1,5 @@
 """The shared part of verbs that write: --dry-run, -o, --validate, sending the request and printing its result."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -3,8 +3,6 @@
 Source of the defaults and rules: kubectl pkg/cmd/proxy and pkg/proxy.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable, Iterator
@@ -18,13 +16,13 @@ import click
 from kclient.blocking.errors import CommandError
 from kcore import imports
 from kcore.ip import join_address
-from kctl.verbs.lib import completing, flags
+from kctl.verbs.lib import completing
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 
 USUAL_PORT = 8001
 
 
-def _filter_option(name: str, default: str, what: str) -> Callable[[flags.F], flags.F]:
+def _filter_option[F: Callable[..., Any]](name: str, default: str, what: str) -> Callable[[F], F]:
     return click.option(name, default=default, show_default=True, help=f'{what}: regular expressions, with commas.')
 
 

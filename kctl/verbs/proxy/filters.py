@@ -1,7 +1,5 @@
 """Which requests `kctl proxy` passes on. The expressions are RE2's, as they are for kubectl."""
 
-from __future__ import annotations
-
 import re
 from urllib.parse import unquote
 

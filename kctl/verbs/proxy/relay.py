@@ -3,8 +3,6 @@
 Source: Go net/http/httputil (ReverseProxy), client-go transport/round_trippers.go, apimachinery pkg/util/proxy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncIterator
@@ -132,7 +130,7 @@ class ApiRelay:
                 await response.prepare(request)
                 async for chunk in answer.content.iter_any():
                     await response.write(chunk)
-            except (aiohttp.ClientError, ConnectionError):
+            except aiohttp.ClientError, ConnectionError:
                 if request.transport is not None:  # without the final chunk, so that the client sees the break
                     request.transport.abort()
             return response

@@ -3,8 +3,6 @@
 Source: Go net/http (ServeMux, FileServer).
 """
 
-from __future__ import annotations
-
 import asyncio
 import html
 import os

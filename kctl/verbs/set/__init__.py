@@ -1,7 +1,5 @@
 """`kctl set`: change one feature of workloads, Services or role bindings. Source: kubectl pkg/cmd/set."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import click

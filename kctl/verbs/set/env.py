@@ -1,7 +1,5 @@
 """`kctl set env`: the environment variables of containers. Source: kubectl pkg/cmd/set/set_env.go, set/env."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The part that the subcommands of `kctl set` share: choosing objects and containers, and sending the difference."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable
 from fnmatch import fnmatchcase

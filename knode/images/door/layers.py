@@ -13,7 +13,7 @@ from knode.images.layers.operations import open_root
 from knode.images.layers.overlay import FILES, WORK, sync_file_system
 from knode.images.layers.plain import PlainRoot
 from knode.images.layers.roots import DirectoryRoot, Owner, Root, failure
-from knode.images.layers.stream import CHUNK_BYTES, LayerStream, zstd
+from knode.images.layers.stream import CHUNK_BYTES, LayerStream
 from knode.images.layers.tar import BLOCK, TarEntry, TarReader
 from knode.images.layers.tree import remove
 
@@ -39,5 +39,4 @@ __all__ = [
     'open_root',
     'remove',
     'sync_file_system',
-    'zstd',
 ]

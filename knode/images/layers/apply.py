@@ -3,8 +3,6 @@
 Source: containerd's archive/tar.go, the OCI layer format.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Callable, Iterator

@@ -3,8 +3,6 @@
 Source: the OCI layer format; the kernel's filesystems/overlayfs.rst.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Callable, Iterator

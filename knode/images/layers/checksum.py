@@ -1,7 +1,5 @@
 """The checksum of an unpacked layer: names, types, modes, owners, attributes and contents, but no times."""
 
-from __future__ import annotations
-
 import os
 import stat
 import zlib

@@ -3,8 +3,6 @@
 A node that changes its sandbox keeps its loaded images in this way. They cannot be pulled again.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """How far a packed archive may expand. A few megabytes of gzip could otherwise fill the disk or its inode table."""
 
-from __future__ import annotations
-
 BYTES_FREE = 1 << 30
 EXPANSION_MAX = 100
 ENTRIES_FREE = 50_000

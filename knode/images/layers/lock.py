@@ -1,7 +1,5 @@
 """Named locks between the agents of one machine. Each is a byte of a common file, released when its holder exits."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import fcntl

@@ -1,7 +1,5 @@
 """The operations on unpacked layers. `unpacker` runs each in a child process, whose root directory it may change."""
 
-from __future__ import annotations
-
 import os
 import resource
 import sys

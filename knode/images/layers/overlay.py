@@ -1,7 +1,5 @@
 """Makes a stack of layers the root directory of this process, with a writable directory on top."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

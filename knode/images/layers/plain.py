@@ -4,8 +4,6 @@ This does in user space what overlayfs does for the other form.
 `knode.runtime.tracer.filesystem.layers` defines the form.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil
@@ -14,7 +12,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cache
-from typing import TypeVar
 
 from knode.images.layers import tree
 from knode.images.layers.roots import CAPABILITY, DirectoryRoot, Owner, attribute_names, failure
@@ -24,7 +21,6 @@ from knode.runtime.tracer.filesystem.layers import OPAQUE_MARKER, WHITEOUT_PREFI
 AUFS_LINKS = '.wh..wh.plnk'
 """The directory in which layers that were made with aufs keep the targets of hard links."""
 _STATUS_FIELDS = ('st_mtime', 'st_atime_ns', 'st_mtime_ns', 'st_ctime_ns', 'st_blocks', 'st_rdev')
-T = TypeVar('T')
 
 
 @dataclass(slots=True)
@@ -81,7 +77,7 @@ class PlainRoot(DirectoryRoot):
             found[CAPABILITY] = found.pop(layers.CAPABILITY)
         return dict(sorted(found.items()))
 
-    def create(self, path: str, make: Callable[[str], T]) -> T:
+    def create[T](self, path: str, make: Callable[[str], T]) -> T:
         resolved = self._resolve_parents(path)
         parent, _, name = resolved.rpartition('/')
         if self._find(resolved):

@@ -1,7 +1,5 @@
 """Removes directory trees that containers have written to."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from functools import partial

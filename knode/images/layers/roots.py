@@ -4,15 +4,12 @@
 needs no privilege. `plain.PlainRoot` adds lower layers to that.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil
 import stat
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import TypeVar
 
 OWNER = 'user.kubeling.owner'
 """The extended attribute with the `UID:GID` that a file could not get. A saved cluster takes it to other nodes."""
@@ -24,7 +21,6 @@ DRAFT = '.kubeling-draft'
 LINKS_MAX = 40
 """The most symbolic links in one path, as in Linux."""
 Owner = tuple[int, int]
-T = TypeVar('T')
 
 
 class Root:
@@ -76,7 +72,7 @@ class Root:
         names = (name for name in attribute_names(place) if is_image_attribute(name) and name != OWNER)
         return {name: os.getxattr(place, name, follow_symlinks=False) for name in names}
 
-    def create(self, path: str, make: Callable[[str], T]) -> T:
+    def create[T](self, path: str, make: Callable[[str], T]) -> T:
         """Create a file of any type by calling `make` with its real path. `make` must fail if that path exists."""
         return make(self.locate(path))
 
@@ -212,7 +208,7 @@ class DirectoryRoot(Root):
         """The type of a file, or 0, and the directory of the machine below which it has this path."""
         try:
             return stat.S_IFMT(os.lstat(self._directory + resolved).st_mode), self._directory
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return 0, ''
 
 

@@ -1,7 +1,5 @@
 """The data directory of a temporary cluster."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from contextlib import suppress

@@ -15,8 +15,6 @@ An agent reads each layer once before it first uses it. A damaged layer is renam
 it. It then counts as missing, and the next sweep removes it.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -96,7 +94,7 @@ class LayerStore:
     def _metadata(self, chain: str) -> dict[str, Any]:
         try:
             return read_state(self._env.disk, self.path(chain).with_name(METADATA))
-        except (FileNotFoundError, Damaged):
+        except FileNotFoundError, Damaged:
             return {}
 
     async def verify(self, chains: Sequence[str]) -> list[str]:

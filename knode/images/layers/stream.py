@@ -1,7 +1,5 @@
 """Decompresses a tar stream, hashes it and limits its size."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import zlib

@@ -4,8 +4,6 @@
 Sparse files are refused: image builders do not write them. Source: tar(5) of libarchive, archive/tar of Go.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Removes whole trees, however deep they are."""
 
-from __future__ import annotations
-
 import os
 
 MOVED = '.removed-'

@@ -1,12 +1,9 @@
 """Runs the functions of `operations` in a child process, and words their failures."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from knode.images.layers import operations
 from knode.images.layers.errors import LayerError
@@ -15,10 +12,9 @@ from knode.node.linux.asroot import ChildFailed, RootCall
 from knode.node.linux.userns import UserIdMode
 
 PATH_CHARS_SHOWN = 200
-T = TypeVar('T')
 
 
-async def call(ids: UserIdMode, operation: Callable[[], T]) -> T:
+async def call[T](ids: UserIdMode, operation: Callable[[], T]) -> T:
     """Run an operation on layers. Raises ImageError for a bad layer, and OSError for a failed system call."""
     try:
         result: T = await RootCall(ids, operation, raises=[LayerError]).run()

@@ -4,8 +4,6 @@ Each `*.crt` there is an authority beside those of the system. `NAME.cert` and `
 Source: containers-certs.d(5), Docker's manual "Verify repository client with certificates".
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 from pathlib import Path

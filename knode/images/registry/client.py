@@ -4,8 +4,6 @@ Any request may be redirected, also to another registry. Each host that asks for
 Source: distribution/distribution docs/spec/api.md; containerd core/remotes/docker/authorizer.go, and its wording.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import ssl
@@ -269,7 +267,7 @@ class Repository:
         try:
             given = orjson.loads(await _short_body(answer))
             return str(given.get('token') or given['access_token'])
-        except (ValueError, KeyError, AttributeError):
+        except ValueError, KeyError, AttributeError:
             raise RegistryRefused(f'{url} gave no token') from None
 
     async def _choose_scheme(self) -> None:
@@ -286,7 +284,7 @@ class Repository:
         try:
             async with asyncio.timeout(TLS_TRIAL_S):
                 (await self._send('HEAD', endpoint.url / 'v2/', {})).release()
-        except (RegistryUnreachable, TimeoutError):
+        except RegistryUnreachable, TimeoutError:
             return False
         return True
 
@@ -379,7 +377,7 @@ async def _short_body(answer: aiohttp.ClientResponse) -> bytes:
     """Read a short body and release the connection."""
     try:
         return await read_prefix(answer, ANSWER_BYTES_MAX)
-    except (aiohttp.ClientError, TimeoutError):
+    except aiohttp.ClientError, TimeoutError:
         return b''
     finally:
         answer.release()
@@ -393,5 +391,5 @@ def _error_text(body: bytes) -> str:
             return str(document.get('details') or document['error_description'])[:1000]
         errors = document['errors']
         return '; '.join(f'{e["code"].lower()}: {e["message"]}' for e in errors)[:1000]
-    except (ValueError, KeyError, TypeError, AttributeError):
+    except ValueError, KeyError, TypeError, AttributeError:
         return ''

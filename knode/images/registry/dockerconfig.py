@@ -4,8 +4,6 @@ Only these files can name a helper. A pull secret never starts a program.
 Source: docker/cli cli/config/credentials/native_store.go; containers-auth.json(5).
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Sequence
@@ -139,6 +137,6 @@ async def _of_helper(env: Env, program: str, host: str, file: Path) -> Keyring:
         problem = f'no answer within {HELPER_TIMEOUT_S:g} s'
     except OSError as e:
         problem = str(e)
-    except (ValueError, KeyError, AttributeError):
+    except ValueError, KeyError, AttributeError:
         problem = 'its output is not a JSON object with Username and Secret'
     return Keyring(skipped=(f'the credential helper {program} of {file} failed for {host}: {problem}',))

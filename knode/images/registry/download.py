@@ -1,7 +1,5 @@
 """Downloads a blob into a file, resumes after interruptions, and verifies the digest."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

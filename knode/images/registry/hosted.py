@@ -12,8 +12,6 @@ Nodes read them from its directory.
 A `/` of a name is written as `+`. No node uses the registry's port, which any program could take while it is down.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from dataclasses import dataclass

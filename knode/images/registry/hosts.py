@@ -1,7 +1,5 @@
 """The endpoints of a registry: its mirrors, and whether they may do without verified TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Collection, Mapping
@@ -67,7 +65,7 @@ class Hosts:
             return self
         try:
             addresses = [ip_address(text) for text in await addresses_of(name)]
-        except (OSError, UnicodeError):  # the request reports it, unless a proxy knows the name
+        except OSError, UnicodeError:  # the request reports it, unless a proxy knows the name
             addresses = []
         inside = [any(address in network for network in self.networks) for address in addresses]
         return replace(self, is_in_networks={**self.is_in_networks, name: bool(inside) and all(inside)})

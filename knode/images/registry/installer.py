@@ -6,8 +6,6 @@ Irreversible: `sweep` removes layers by the records and leases of all nodes, rea
 one of those is damaged.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Source: pkg/credentialprovider (keyring.go, config.go).
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

@@ -3,13 +3,11 @@
 Source: opencontainers/image-spec; containerd core/images/image.go (Manifest) and containerd/platforms (Only).
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 
@@ -27,7 +25,6 @@ MANIFEST_BYTES_MAX = 4 << 20
 LAYERS_MAX = 127
 INDEX_DEPTH_MAX = 4
 """The deepest nesting of image indexes that a pull or load accepts."""
-T = TypeVar('T')
 ALSO_RUNS = {'amd64': '386', 'arm64': 'arm'}
 """The 32-bit architecture that a processor takes if an image has nothing better."""
 _ALIASES = {'x86_64': 'amd64', 'x86-64': 'amd64', 'aarch64': 'arm64', 'i386': '386', 'armhf': 'arm', 'armel': 'arm'}
@@ -114,7 +111,7 @@ def is_index(document: Obj) -> bool:
     return 'manifests' in document and 'layers' not in document
 
 
-def best_for_platform(candidates: Iterable[tuple[str, T]], architecture: str) -> T:
+def best_for_platform[T](candidates: Iterable[tuple[str, T]], architecture: str) -> T:
     """Pick the candidate whose platform suits a processor best. One without a platform is last. Raises ImageError."""
     by_platform: dict[str, T] = {}
     for platform, candidate in candidates:

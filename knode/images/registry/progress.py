@@ -1,7 +1,5 @@
 """How far the pull or load of an image has come."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 MB = 1_000_000

@@ -1,7 +1,5 @@
 """The proxy of the environment for a registry."""
 
-from __future__ import annotations
-
 from yarl import URL
 
 from kcore.network.proxies import PROXY_PORTS, Proxies

@@ -4,8 +4,6 @@ An image without an index is pulled whatever processor it names, as in container
 with `exec format error`. Nothing is downloaded for a tag that has not moved.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A refusal, a missing route or an unknown name means at once that it is not. Sile
 give it, because a slow network must not turn an image into its stand-in.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

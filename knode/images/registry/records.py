@@ -4,8 +4,6 @@ A pull or load in progress has a lease in the same directory, which keeps other 
 A damaged record is renamed, and keeps all layers of the store until no container can be running on its image.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace

@@ -1,7 +1,5 @@
 """Reads the manifest and the configuration of an image for this platform from a repository."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol
 

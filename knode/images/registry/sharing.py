@@ -4,8 +4,6 @@ The registry listens only on localhost. The agent of its machine serves its file
 of the OCI distribution API that a pull needs. `knode.server.access` admits them by their certificates.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 Source: distribution/distribution docs/spec/auth/token.md, RFC 6750, RFC 7617.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterable

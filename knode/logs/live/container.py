@@ -6,8 +6,6 @@ behind further than the shim allows, a line in the stream reports the gap; upstr
 Source: pkg/kubelet/kuberuntime/logs/logs.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable

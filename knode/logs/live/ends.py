@@ -1,7 +1,5 @@
 """Safely reads the end of a file that a container may have replaced with something else."""
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path

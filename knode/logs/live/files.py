@@ -1,7 +1,5 @@
 """The files of a container's log, opened so that a reader keeps its place while the shim rotates them."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

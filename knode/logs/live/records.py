@@ -4,8 +4,6 @@ Only a line feed ends a record: a carriage return is part of the text.
 Source: pkg/kubelet/kuberuntime/logs/logs.go.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

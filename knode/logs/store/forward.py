@@ -1,7 +1,5 @@
 """Forwards stored lines to another system. The store is the buffer, and it records what a target has accepted."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from typing import NoReturn

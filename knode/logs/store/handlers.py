@@ -4,8 +4,6 @@ The answer starts at once with a space, and another follows each second until th
 server thus tells a long search from a frozen agent.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

@@ -1,7 +1,5 @@
 """Tells the lines of this node's present pods from those of deleted ones, which may have had the same name."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import NamedTuple
 

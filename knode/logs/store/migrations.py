@@ -1,7 +1,5 @@
 """Completes the log store of release 0.2.0 when it is opened."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 

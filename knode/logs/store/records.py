@@ -3,8 +3,6 @@
 A stamp stays text (`2026-01-02T03:04:05.000000006`): it sorts like the time, and few are ever converted.
 """
 
-from __future__ import annotations
-
 import calendar
 import io
 import re

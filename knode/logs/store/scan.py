@@ -4,8 +4,6 @@ Each step is cheaper than the next and leaves it less to do: the labels of a str
 word list, one search over the block's whole text, and the stages of the query for each remaining line.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 

@@ -4,8 +4,6 @@ It is the sum of the rows' checksums. Triggers keep it up to date, in the transa
 temporary ones, so the file stays open to programs that do not know the function.
 """
 
-from __future__ import annotations
-
 import sqlite3
 
 from kcore import sqlfile

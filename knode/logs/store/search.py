@@ -1,7 +1,5 @@
 """Answers a `Search` from the store, in bounded memory. Blocking."""
 
-from __future__ import annotations
-
 import heapq
 import sqlite3
 from collections import Counter, defaultdict

@@ -1,7 +1,5 @@
 """Assembles the parts of the log store for the agent."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from prometheus_client import CollectorRegistry

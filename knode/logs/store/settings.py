@@ -1,7 +1,5 @@
 """The retention and the metrics of the log store. They exist before the store is first used."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from prometheus_client import CollectorRegistry, Counter, Gauge

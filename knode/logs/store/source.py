@@ -4,8 +4,6 @@ A file is identified by the stamp of its first record, because rotation changes 
 The open file is locked, so the shim keeps it and all newer files until the store has them.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from pathlib import Path

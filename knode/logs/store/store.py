@@ -6,8 +6,6 @@ A block's age is the time for which the store has been open since its arrival, s
 All methods block, may be called from any thread, and raise `sqlfile.FAILURES`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import sqlite3
@@ -35,7 +33,7 @@ Slow output then compresses as well as a burst.
 """
 DROP_BYTES = 1 << 20
 """Most bytes dropped in one transaction, whose journal must fit on a full disk."""
-_ZSTD = {zstd.CompressionParameter.compression_level: 1, zstd.CompressionParameter.checksum_flag: 1}
+_ZSTD: dict[int, int] = {zstd.CompressionParameter.compression_level: 1, zstd.CompressionParameter.checksum_flag: 1}
 _SCHEMA = f"""
 PRAGMA locking_mode = EXCLUSIVE; PRAGMA page_size = {PAGE_BYTES}; PRAGMA auto_vacuum = FULL;
 PRAGMA synchronous = NORMAL; PRAGMA journal_mode = WAL; PRAGMA journal_size_limit = {4 << 20};

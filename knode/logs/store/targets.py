@@ -1,7 +1,5 @@
 """The wire formats of the systems to which logs are forwarded. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple, Protocol
 
@@ -60,7 +58,7 @@ class Elasticsearch:
         try:
             items = [item['create'] for item in orjson.loads(body)['items']] if status == 200 else []
             failed = [(item['status'], str(item.get('error'))) for item in items if item['status'] not in (201, 409)]
-        except (ValueError, LookupError, TypeError):
+        except ValueError, LookupError, TypeError:
             raise Retry(_text(status, body)) from None
         if len(items) != lines:
             raise Retry(_text(status, body))

@@ -1,18 +1,13 @@
 """Blocking work that must end before its caller releases what it uses."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
-from typing import TypeVar
 
 from kcore.env import Env
 from kcore.tasks import start_detached
 
-T = TypeVar('T')
 
-
-async def to_the_end(env: Env, work: Callable[[], T], hurry: Callable[[], None] = lambda: None) -> T:
+async def to_the_end[T](env: Env, work: Callable[[], T], hurry: Callable[[], None] = lambda: None) -> T:
     """Run `work` on a thread. A thread cannot be cancelled, so a cancellation calls `hurry` and waits for it."""
     task = start_detached('log store thread', env.disk.offload(work))
     cancellation = None

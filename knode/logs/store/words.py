@@ -5,8 +5,6 @@ lines of a program become equal and the list is short and quick to build. The re
 contains a phrase, its list contains each reduced word of the phrase as a substring. A match is never missed.
 """
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Callable, Iterable

@@ -3,8 +3,6 @@
 Irreversible: lines are dropped only by those measurements. A damaged store is renamed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import sqlite3

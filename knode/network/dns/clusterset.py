@@ -3,8 +3,6 @@
 Source: KEP-1645, section DNS. An endpoint's name is HOSTNAME.MEMBER.SERVICE.NAMESPACE.svc.clusterset.local.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kclient.store import Store

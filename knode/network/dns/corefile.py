@@ -4,8 +4,6 @@ The syntax is the Corefile's. Keys that end in `.override` belong to the block o
 `.server` hold further blocks, as in k3s and AKS. Source: coredns corefile.5.md, plugin/{hosts,rewrite,forward}.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Records a gap when a name has resolved that would not resolve on Kubernetes."""
 
-from __future__ import annotations
-
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import Gap
 from knode.network.dns.names import Extra, Names

@@ -1,7 +1,5 @@
 """Forwards queries for external names, unchanged, to the machine's name servers or to those of a stub domain."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Sequence

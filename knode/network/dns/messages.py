@@ -1,7 +1,5 @@
 """Decodes DNS queries and encodes responses. Imports dnspython, so import this module at the first query."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 The order is that of CoreDNS's plugins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from enum import Enum, auto

@@ -3,8 +3,6 @@
 Names here end in a dot, as those that a rule's expression sees. Source: coredns plugin/rewrite/{name,reverter}.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The last good setting is saved. So it holds while the ConfigMaps are wrong, and for a new agent without the API server.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import NoReturn
 

@@ -3,8 +3,6 @@
 dnspython's `Message` takes several times as long as the rest of an answer. Source: RFC 1035, 4.1, and RFC 6891.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
@@ -63,7 +61,7 @@ def read(data: bytes) -> Request | None:
                     return None
                 udp_bytes = size
             at = end + RECORD.size + length
-    except (struct.error, IndexError, ValueError):
+    except struct.error, IndexError, ValueError:
         return None
     return Request(number, flags, name, kind, class_, udp_bytes) if at == len(data) else None
 

@@ -4,8 +4,6 @@ Source: the specification "Kubernetes DNS-Based Service Discovery" 1.1.0, and Co
 kubernetes.go, reverse.go) with `pods insecure`. Names are compared without regard to case.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from itertools import islice

@@ -1,7 +1,5 @@
 """Carries the proxy's connections and flows to pods of other machines. Without a link they are refused."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 

@@ -4,8 +4,6 @@ They have their own port, so a foreign authority is never trusted for the links 
 the hub has sent the roster of another member.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Callable, Iterable
 from dataclasses import replace

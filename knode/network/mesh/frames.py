@@ -4,8 +4,6 @@ A frame is a kind (1 byte), a stream number (4), a length (4) and the payload, i
 that dialled opens streams. A receiver skips kinds that it does not know, so that versions can mix.
 """
 
-from __future__ import annotations
-
 import struct
 from dataclasses import dataclass
 from enum import IntEnum

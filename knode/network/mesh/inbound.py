@@ -1,7 +1,5 @@
 """Accepts links from other agents, and connects their streams to this node's pods and ingress proxy only."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

@@ -5,8 +5,6 @@ ClusterIP. So the API objects are not enough: a socket must be bound to exactly 
 In a private cluster the load balancer's loopback address takes the ClusterIP's place.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """One connection between two agents: dispatches its frames, and writes those of one loop iteration together."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from typing import Protocol, cast

@@ -1,7 +1,5 @@
 """What the links within a cluster and those between clusters share: their start and their hand-over."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable

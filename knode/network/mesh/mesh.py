@@ -1,7 +1,5 @@
 """One agent's part in the mesh: keeps links, offers and routes in line with the Nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable, Iterable
@@ -107,7 +105,7 @@ class Mesh(Links):
     async def run(self, ports: Ports, work: Work) -> None:
         """Serve until cancelled. Raises OSError when the carrier's port is taken."""
         own = ip_ranges(await self._pool.assigned())
-        if not all(map(covers, self._carried, own)):  # the administrator routes others
+        if not all(map(covers, self._carried, own, strict=False)):  # the administrator routes others
             self.dialled.set()
             await asyncio.Event().wait()
         if self._is_traced_node:

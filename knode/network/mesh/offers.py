@@ -6,8 +6,6 @@ A pod with a network of its own offers the ports at which it listens. Other pods
 Services declare. A traced node with a private address also offers its node ports, host ports and API.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 
 import orjson

@@ -1,7 +1,5 @@
 """Keeps the link to one other agent, and listens at the ports that it offers."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import Callable

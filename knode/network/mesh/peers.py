@@ -1,7 +1,5 @@
 """The other nodes, and which of them has a pod address. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 

@@ -4,8 +4,6 @@ The carrier also takes the traffic of a node without root and of two nodes on on
 between machines of different subnets too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import psutil
@@ -48,7 +46,7 @@ class Routes:
             async with self._networks.uplink() as uplink:
                 try:
                     routed = self._route(uplink, mode, table)
-                except (NetworkError, OSError):
+                except NetworkError, OSError:
                     uplink.remove()
                     raise
         except (NetworkError, OSError) as e:

@@ -1,7 +1,5 @@
 """A TCP connection or a UDP flow over a link. Both agents use the same class for their end."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import ClassVar
 

@@ -4,8 +4,6 @@ Arguments are `network=NAME ids=IDS`, or `Spaces.arguments` with the namespaces 
 Descriptor 0 is the agent's connection. Descriptor 1 is the abstract Unix socket at which the holder listens.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -11,8 +11,6 @@ Servers trust 127.0.0.0/8. So a pod sees the machine's programs, the ingress and
 its podCIDR, or at GATEWAY where that would be a loopback address or the pod's own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from kcore.ip import IPV4, IPV4_LOOPBACK, IPV4_LOOPBACK_PREFIX, IPV6, Family, IPRange, family_of, pack_address

@@ -1,7 +1,5 @@
 """The agent's connection to the holder of its cluster's pod networks. It starts a holder if none is running."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os
@@ -86,7 +84,7 @@ class Connection:
     def _readable(self) -> None:
         try:
             answer = wire.receive(self._sock)
-        except (OSError, EOFError):
+        except OSError, EOFError:
             self.close()
             return
         self._waiting.popleft().set_result(answer)

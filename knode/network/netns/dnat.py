@@ -4,8 +4,6 @@ Such a connection does not pass the agent, so it is faster and outlives it. One 
 picks a backend at random. Whatever these rules leave alone comes out at the node's `Outlet`.
 """
 
-from __future__ import annotations
-
 import socket
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

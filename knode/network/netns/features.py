@@ -4,8 +4,6 @@ The kernel reports a missing part as ENOENT, without its name. So after a refusa
 Source of the names: net/netfilter/Kconfig. WSL2's kernel lacks NFT_SOCKET (arch/x86/configs/config-wsl).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

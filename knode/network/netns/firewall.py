@@ -8,8 +8,6 @@ Chains and lists of ranges never change. An update adds those that it lacks, in 
 switches all pods in one, then deletes the unused ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ It keeps the namespaces of private nodes, and no state per pod. It ends when no 
 pod keeps the namespaces.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import selectors
@@ -96,7 +94,7 @@ class Holder:
         self._selector.unregister(agent)
         try:
             _, descriptors = wire.receive(agent)
-        except (OSError, EOFError, ValueError):
+        except OSError, EOFError, ValueError:
             descriptors = []
         trusted = any(os.path.samestat(os.fstat(fd), os.stat('/')) for fd in descriptors)
         trusted = trusted and wire.user_of(agent) == os.geteuid()
@@ -110,7 +108,7 @@ class Holder:
     def _serve(self, agent: socket.socket) -> None:
         try:
             order, descriptors = wire.receive(agent)
-        except (OSError, EOFError):
+        except OSError, EOFError:
             self._selector.unregister(agent)
             self._agents.discard(agent)
             agent.close()

@@ -3,8 +3,6 @@
 Source: linux/rtnetlink.h, if_link.h, if_addr.h, neighbour.h.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import struct

@@ -3,8 +3,6 @@
 Source: linux/inet_diag.h, sock_diag.h.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

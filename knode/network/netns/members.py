@@ -3,8 +3,6 @@
 The router's namespace has a route for each pod, and the kernel reports route changes.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 

@@ -3,8 +3,6 @@
 Source: linux/netlink.h, RFC 3549.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import struct

@@ -3,8 +3,6 @@
 A pod is reached by sockets of the router's namespace: the holder makes them, the agent binds and connects them itself.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

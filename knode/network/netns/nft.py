@@ -5,8 +5,6 @@ expression, or the two or three that a condition of `nft` is.
 Source: linux/netfilter/nf_tables.h, nfnetlink.h.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Iterable, Iterator, Sequence

@@ -5,8 +5,6 @@ outlet of the node's pods serve it too. Pods with `hostNetwork` run in it, and t
 host ports and its own API. The holder keeps it while the agent restarts, and the agent while the holder restarts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -8,8 +8,6 @@ which the node's next agent replaces.
 A packet with an IPv6 extension header is not held. The agent judges its connection once the socket has accepted it.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Asks the kernel which user has the other end of a local TCP connection. Source: sock_diag(7)."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from contextlib import closing

@@ -1,7 +1,5 @@
 """A pool of sockets in the router's namespace. One request to the holder returns dozens as fast as one."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections import deque

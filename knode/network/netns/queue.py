@@ -3,8 +3,6 @@
 Source: linux/netfilter/nfnetlink_queue.h.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import struct

@@ -5,8 +5,6 @@ between pods. All other traffic ends in the router, where the agents' sockets ca
 and those of clients from elsewhere. Where none of them listens the client is refused by the kernel.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

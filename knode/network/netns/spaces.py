@@ -5,8 +5,6 @@ each zygote with the shims that it has forked. So a new holder finds them as lon
 killed. Shims of earlier builds name no machine.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import re

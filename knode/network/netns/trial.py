@@ -1,7 +1,5 @@
 """Tries whether this machine's kernel can give a node a private network, before a cluster depends on that."""
 
-from __future__ import annotations
-
 import os
 import socket
 

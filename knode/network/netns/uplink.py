@@ -5,8 +5,6 @@ own addresses, routes and packet rules do not change. A router's MAC address fol
 Source: linux/if_link.h, Documentation/networking/vxlan.rst.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Mapping, Sequence

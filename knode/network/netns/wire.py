@@ -1,7 +1,5 @@
 """The protocol between agents and the holder: one JSON object per packet, with attached descriptors."""
 
-from __future__ import annotations
-
 import json
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Keeps the router's firewall, or the files of a traced node, in line with the NetworkPolicies."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

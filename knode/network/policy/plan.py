@@ -3,8 +3,6 @@
 Source: the field descriptions in k8s.io/api/networking/v1/types.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 

@@ -1,7 +1,5 @@
 """What the policies need to know about the pods of this node. `knode.pods.workers` provides it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Protocol

@@ -1,7 +1,5 @@
 """Writes the permits of the node's pods to files. None is synced, because a power cut also ends the pods."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import structlog

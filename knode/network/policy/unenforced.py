@@ -1,7 +1,5 @@
 """Reports the pods that a NetworkPolicy selects and that it cannot restrict: an event and a condition on the pod."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import NoReturn

@@ -1,22 +1,18 @@
 """Keeps one owner's large amount of work from delaying other owners, or the agent's other tasks."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import OrderedDict
 from collections.abc import Iterator
 from itertools import chain
-from typing import Generic, TypeVar
 
 from kclient.progress import Wakeup
 from kcore.env import Clock
 
-T = TypeVar('T')
 SLICE_S = 0.005
 """How long a loop may run before it lets other tasks run."""
 
 
-class Backlog(Generic[T]):
+class Backlog[T]:
     """A queue without duplicates, in which the owners take turns."""
 
     def __init__(self) -> None:

@@ -4,8 +4,6 @@ With affinity, an unknown client is placed by a hash of client and backend. So m
 proxy takes over from a dead one or loses its table.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections.abc import Sequence
 from random import Random

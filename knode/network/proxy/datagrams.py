@@ -4,8 +4,6 @@ The first datagram of a flow comes out of the pods' network with its destination
 network takes the destination's address for this one client, and is served as a port of a Service is.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Connects to a backend. Only the cluster's own Services have further backends to try; see `Route.order`."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 

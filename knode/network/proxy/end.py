@@ -1,7 +1,5 @@
 """One end of a relayed TCP connection: a socket, or a stream to another machine. `relay.Relay` joins two."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import ClassVar, Protocol
 

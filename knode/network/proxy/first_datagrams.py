@@ -1,7 +1,5 @@
 """The datagrams of a new UDP flow that wait for its socket. Pure."""
 
-from __future__ import annotations
-
 COUNT_MAX = 256
 BYTES_MAX = 128 * 1024
 """With COUNT_MAX, about what the receive buffer of a socket holds."""

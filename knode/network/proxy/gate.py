@@ -5,8 +5,6 @@ the other side refuses. Then the connection is accepted under the original desti
 relayed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

@@ -3,8 +3,6 @@
 Source: pkg/proxy/healthcheck/service_health.go. One short answer to whatever is asked, then the connection ends.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import cast
 

@@ -4,8 +4,6 @@ The hub's list of these endpoints is outdated while the hub is away, and other p
 only marks the Service as exported, and the endpoints come from the Service's own slices.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 
 from kcore.contracts.clusterset import EXPORTED_ANNOTATION, SERVICE_LABEL

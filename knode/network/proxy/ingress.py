@@ -4,8 +4,6 @@ They have no endpoints, because the ingress proxy binds their addresses itself. 
 cannot bind: privileged ports without root, loopback addresses on a machine that is no server, and a private ClusterIP.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

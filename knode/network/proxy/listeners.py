@@ -1,7 +1,5 @@
 """The listening sockets of an agent, which its successor inherits with all waiting clients."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterable
 from weakref import WeakSet

@@ -1,7 +1,5 @@
 """What the proxy counts, under kube-proxy's names where they mean the same. Source: pkg/proxy/metrics/metrics.go."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from prometheus_client import Counter, Gauge, Histogram

@@ -1,7 +1,5 @@
 """Data shared by the planner and the data path: frontends, their backends, and the balancing policy."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from kcore.ip import IPV4, IPV6, IPRange, ip_address, join_address

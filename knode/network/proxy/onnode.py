@@ -1,7 +1,5 @@
 """A frontend in the network namespace of a private node. Its socket comes from the holder, so it may open later."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable
 

@@ -5,8 +5,6 @@ Differs: the node of a ClusterIP's client is derived from its address, since the
 together; a client without an address of a pod may use every node of the machine (`Target.near`, `near`).
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
@@ -254,7 +252,7 @@ class _Planner:
             # Clients of a loopback address are pods or run on a node. For those kube-proxy ignores policy Local.
             target = shared if to_ipv4_if_nat64(ip).startswith(IPV4_LOOPBACK_PREFIX) else outside
             target = replace(target, sources=target.sources or self._sources)
-            found += [(ip, number, target, True) for number in sorted({port, shifted.get(port, port)})]
+            found += [(ip, number, target, True) for number in sorted({port, shifted.get(port) or port})]
         if self._balancers:
             target = replace(shared, sources=shared.sources or self._sources)
             found += [(f.ip, f.port, target, False) for f in published(facts.published, protocol, port)]

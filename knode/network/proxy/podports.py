@@ -4,8 +4,6 @@ The kernel sends no event when a program begins to listen. So the sockets of a p
 whenever a probe has reached it, and else once a second. A private node exposes only what `--publish` names.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterable
 from typing import NoReturn

@@ -1,7 +1,5 @@
 """What the proxy does for pods with networks of their own, in the router's namespace and on the host's."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence

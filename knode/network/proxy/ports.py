@@ -1,7 +1,5 @@
 """Brings the sockets of one agent in line with the plans of all Services."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -3,8 +3,6 @@
 It asks the API nothing but the two watches. Only Services that changed, or whose slices did, are planned again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -8,8 +8,6 @@ and the other writes it on at once. What a program does not take is kept (one bu
 it has taken it. So a slow reader slows its own writer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """What the proxy needs to reach pods of other machines. `knode.network.mesh` implements it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """The route from a frontend to its backends."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

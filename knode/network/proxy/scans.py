@@ -4,8 +4,6 @@ The proxy accepts a client before it dials the backend. If the backend refuses, 
 reset, and so fails as it does behind kube-proxy. Only one that leaves at once has seen a port open that is closed.
 """
 
-from __future__ import annotations
-
 import socket
 import struct
 from collections.abc import Callable

@@ -1,14 +1,9 @@
 """Divides a limit fairly: anyone may use what is free, and at the limit the largest holder gives way. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import Generic, TypeVar
-
-T = TypeVar('T')
 
 
-class Shares(Generic[T]):
+class Shares[T]:
     """A set whose items have owners."""
 
     def __init__(self) -> None:

@@ -5,8 +5,6 @@ when one dies. Where one has to see everything (affinity, flows of datagrams), a
 kernel give all to the first of the group and, when that dies, to another. No privilege is needed for either.
 """
 
-from __future__ import annotations
-
 import bisect
 import contextlib
 import ctypes

@@ -1,7 +1,5 @@
 """TCP frontends of the proxy: they accept clients, and have each relayed to a backend."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable
@@ -50,7 +48,7 @@ class Acceptor:
         for _ in range(most):
             try:
                 sock, client = self._sock.accept()
-            except (BlockingIOError, ConnectionAbortedError):
+            except BlockingIOError, ConnectionAbortedError:
                 return
             except OSError:  # out of descriptors: the socket stays readable, and no client could be served
                 if self._pause is None:

@@ -1,7 +1,5 @@
 """What the proxy does for traced pods: it listens where their tracers dial, and publishes direct routes."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import replace
 from functools import partial

@@ -4,8 +4,6 @@ A flow ends with its backend, and after half a minute of silence; its client's n
 name server of an agent refuses a flow's first datagram, the next one gets it; see `Route.order`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from functools import partial

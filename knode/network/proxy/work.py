@@ -1,7 +1,5 @@
 """What all frontends of one agent's proxy share: the loop, a scratch buffer, and what they count."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Callable

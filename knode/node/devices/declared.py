@@ -1,7 +1,5 @@
 """The setting `devices`: groups of like devices, given as `NAME=COUNT`, as a YAML file, or as maps."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass

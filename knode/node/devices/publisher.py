@@ -4,8 +4,6 @@ Irreversible: slices are deleted by the agent's settings, by name and without a 
 if that was wrong.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The ResourceSlices of a node's declared devices. Pure. Source: k8s.io/api/resource/v1."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping

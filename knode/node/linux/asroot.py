@@ -5,8 +5,6 @@ mounts, its root directory and its limits, and it ends with its parent. On a mac
 keeps the caller's user, who owns all such files.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

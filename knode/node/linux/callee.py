@@ -3,8 +3,6 @@
 As a program it reads the call from standard input. It uses only the standard library, for a quick start.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pickle

@@ -3,8 +3,6 @@
 Source: setuid(2), setreuid(2), setresuid(2). The calls for groups follow the same rules.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Measures a directory tree as `du` does."""
 
-from __future__ import annotations
-
 import os
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ The shim is a process of its own and too small for `kcore.env` (which brings asy
 is its `Env`: nothing below `knode/runtime/shim` asks for the time.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import fcntl

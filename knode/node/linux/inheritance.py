@@ -4,8 +4,6 @@ Standard library only, because the zygote and the trial of a sandbox use it.
 Source: acl(5), inode(7) on the set-group-id bit, systemd.exec(5) and containerd's unit file on resource limits.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import resource

@@ -1,7 +1,5 @@
 """File change notices from the kernel, as something to await. Linux's inotify through ctypes; no thread, no polling."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

@@ -4,8 +4,6 @@ All are looked up once, when the zygote starts: in a fork the first use of anyth
 Source: the manual pages of the calls, the kernel's tables of system calls.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -10,8 +10,6 @@ A traced pod has no network namespace. Its tracer, the agents and the ingress tr
 The processes share facts as marks. A mark is the name of an abstract Unix socket, so it ends with its process.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import fcntl

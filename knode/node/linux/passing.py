@@ -1,7 +1,5 @@
 """Passes descriptors over a Unix socket (SCM_RIGHTS)."""
 
-from __future__ import annotations
-
 import socket
 import sys
 

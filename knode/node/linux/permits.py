@@ -1,7 +1,5 @@
 """What isolated pods may receive and send, as numbers. The kernel, the agent and the tracers apply these."""
 
-from __future__ import annotations
-
 from bisect import bisect
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, NamedTuple

@@ -5,8 +5,6 @@ dials for a client reads them there: a tracer, an agent that relays, or the ingr
 Other programs of the machine ask nobody, so a pod's tracer also checks the clients that arrive.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 
@@ -87,6 +85,6 @@ class TracedPolicies:
         except FileNotFoundError:
             self._parsed.pop(path, None)
             return None
-        except (OSError, Damaged, KeyError):
+        except OSError, Damaged, KeyError:
             return frozenset()
         return parsed[1]

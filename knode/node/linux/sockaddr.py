@@ -1,7 +1,5 @@
 """Reads and writes struct sockaddr_in and sockaddr_in6. An IPv4-mapped address is read as its IPv4 address."""
 
-from __future__ import annotations
-
 import sys
 from functools import lru_cache
 

@@ -4,8 +4,6 @@ Standard library only and cheap to import, for fresh child processes. Run as a p
 Source: user_namespaces(7), newuidmap(1), subuid(5).
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import functools

@@ -3,8 +3,6 @@
 The kernel follows no link and no `..` here, so a concurrent change of the tree cannot lead outside.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """The errors of node plugins. Source: pkg/volume/csi/csi_client.go, for those that leave a call's outcome open."""
 
-from __future__ import annotations
-
 from knode.node.errors import VolumeError
 
 SHOWN_CHARS_MAX = 1 << 10

@@ -3,8 +3,6 @@
 Irreversible: a volume gets the `fsGroup` only if the pod writes, and after a read of the CSIDriver.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass

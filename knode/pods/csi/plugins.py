@@ -3,8 +3,6 @@
 Source: pkg/kubelet/pluginmanager, pkg/volume/csi/csi_plugin.go, pkg/volume/csi/nodeinfomanager.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -8,8 +8,6 @@ has succeeded, if no other record has it; a damaged one counts. It leaves `volum
 there a damaged one does not count. Mount points are removed by `rmdir`, which fails on a mount or on files.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

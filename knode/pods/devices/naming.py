@@ -1,7 +1,5 @@
 """How a node names its devices, and marks the ResourceSlices of the declared ones."""
 
-from __future__ import annotations
-
 DECLARED_LABEL = ('kubeling.dev/declared', 'true')
 """The label of the ResourceSlices that an agent writes for the devices in its node's settings."""
 

@@ -3,8 +3,6 @@
 Source: k8s.io/kubelet pkg/apis/dra/v1/api.proto; cncf-tags/container-device-interface SPEC.md.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

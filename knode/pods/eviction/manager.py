@@ -3,8 +3,6 @@
 Irreversible: only a listed pod is evicted, after a new sample just before.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -251,6 +249,6 @@ def _files(pod: Obj, root: Path) -> tuple[dict[str, int], dict[str, int], int]:
 def _pids(config: NodeConfig) -> dict[str, SignalLevel]:
     try:
         most, now = allowance.of_node(config.cgroup_root).processes()
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return {}
     return {'pid.available': SignalLevel(most - now, most)}

@@ -3,8 +3,6 @@
 All of them see a shortage that one pod causes. If each evicted a pod, all but one would end a pod for nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from pathlib import Path
 

@@ -7,8 +7,6 @@ for go first, then the less important ones, then those furthest over. Source: pk
 eviction_manager.go, helpers.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 

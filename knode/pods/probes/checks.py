@@ -3,8 +3,6 @@
 Source: pkg/probe/{http,tcp,exec}; the texts are what `kubectl describe` is known to show.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl

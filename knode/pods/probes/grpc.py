@@ -3,8 +3,6 @@
 Source: grpc/doc/health-checking.md; the messages are those of pkg/probe/grpc/grpc.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from kcore import protobuf

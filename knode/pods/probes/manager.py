@@ -7,8 +7,6 @@ probed. A container that was ready when the agent went away stays so until its p
 Source: pkg/kubelet/prober/worker.go, prober.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The network of probes and hooks: the pod's address is reached through its runtime driver."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from dataclasses import replace

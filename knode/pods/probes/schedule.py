@@ -9,8 +9,6 @@ sync follows the container's start, and another comes a second later.
 Source: pkg/kubelet/prober/worker.go, and UpdatePodStatus in prober_manager.go.
 """
 
-from __future__ import annotations
-
 import math
 
 SECOND_SYNC_S = 1.0

@@ -4,8 +4,6 @@ A path that is fit to be sent stays as it is. Any other is decoded and escaped a
 A query is never escaped, and a fragment is not sent. Source: pkg/probe/http/request.go, Go's net/url.
 """
 
-from __future__ import annotations
-
 import re
 from urllib.parse import quote, unquote_to_bytes
 

@@ -8,8 +8,6 @@ A pod is Ready from the moment that its process serves until it ends. Each furth
 A pod of the API can stand for a part of a component too (`package_behind`). It gets that component's status and log.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from dataclasses import replace

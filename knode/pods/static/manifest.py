@@ -6,8 +6,6 @@ Differs: a `metadata.uid` in the manifest goes into the hash instead of standing
 named by the uid.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping

@@ -8,8 +8,6 @@ Irreversible: a mirror is deleted by its uid, once the informer has synced and t
 if that was wrong.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, NoReturn
 

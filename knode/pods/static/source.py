@@ -5,8 +5,6 @@ is writing it) keeps the pod it last described. If this agent has never read it,
 Source: pkg/kubelet/config/file_linux.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -4,8 +4,6 @@ Every reader gets the same snapshot, so several API servers and scrapers agree, 
 process table is read off the loop; which pods there are is decided on it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Iterable, Mapping

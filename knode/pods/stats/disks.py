@@ -3,8 +3,6 @@
 Measuring pods walks their directories, which is slow. The result is cached for a minute.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterable, Mapping

@@ -4,8 +4,6 @@ Names and labels are upstream's. Source: pkg/kubelet/metrics/collectors/resource
 metrics/prometheus.go, pkg/kubelet/metrics/metrics.go.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

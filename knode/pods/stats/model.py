@@ -1,7 +1,5 @@
 """Readings of resource usage, and the CPU rates between them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The network interfaces of this machine and of pods with their counters, and a pod's sockets, from /proc/net."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 One field is an extension: `cpu.windowSeconds`, the averaging window of `usageNanoCores`. metrics.k8s.io reports it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 

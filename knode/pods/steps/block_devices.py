@@ -1,7 +1,5 @@
 """A container's raw block devices, its `volumeDevices`. Source: makeBlockVolumes in pkg/kubelet/kubelet_pods.go."""
 
-from __future__ import annotations
-
 import os
 import stat
 from dataclasses import replace

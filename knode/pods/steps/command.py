@@ -3,8 +3,6 @@
 Source: containerd internal/cri/opts/spec_opts.go (WithProcessArgs), runc libcontainer/env.go.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The variables, device files and mounts of the devices that a container has asked for."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kcore.meta.devices import claim_names, uses_claims

@@ -1,7 +1,5 @@
 """What the image gives its containers: files, variables, working directory and stop signal."""
 
-from __future__ import annotations
-
 import signal
 from dataclasses import replace
 
@@ -47,7 +45,7 @@ def signal_number(text: str) -> int:
     name, _, offset = text.upper().removeprefix('SIG').replace('-', '+-').partition('+')
     try:
         number = int(text or 0) if text.isdecimal() or not text else signal.Signals[f'SIG{name}'] + int(offset or 0)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         number = -1
     if not 0 <= number < signal.NSIG:
         raise RunError(f'the image has an unknown stop signal "{text}"')

@@ -1,7 +1,5 @@
 """The container's limits that the kernel enforces."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kcore.meta.objects import Obj

@@ -1,7 +1,5 @@
 """How the container resolves names: its host name, /etc/hosts, and the cluster's name server in /etc/resolv.conf."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from dataclasses import replace

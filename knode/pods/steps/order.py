@@ -3,8 +3,6 @@
 Adding a feature of containers: one file beside this one, and one line here.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from knode.pods.host import NodeServices

@@ -1,7 +1,5 @@
 """The stand-in of a web server gets the directory in which its image has its pages, unless a volume is there."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 

@@ -1,7 +1,5 @@
 """`securityContext`: users, groups, capabilities, seccomp, a read-only root."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 

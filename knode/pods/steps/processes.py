@@ -1,7 +1,5 @@
 """Which processes and IPC objects the container sees."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from knode.node.errors import ContainerConfigError

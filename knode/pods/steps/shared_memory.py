@@ -1,7 +1,5 @@
 """The containers of a pod share one /dev/shm. A program of the machine keeps the machine's."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from knode.pods.host import NodeServices

@@ -1,7 +1,5 @@
 """A stand-in that is not confined reads the machine's files. It gets a writable layer, so that it changes none."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

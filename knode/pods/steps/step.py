@@ -4,8 +4,6 @@ A step gets the description as the steps before it have left it and returns it w
 with notes about what this node does not honour. Notes become events of the pod once the description is complete.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Protocol

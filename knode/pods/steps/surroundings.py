@@ -1,7 +1,5 @@
 """Sets the container's working directory and host name, and the variables with its address and its directories."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import replace
 

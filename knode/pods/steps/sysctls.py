@@ -6,8 +6,6 @@ does not have the value, the start of each later container of the pod names the 
 Only the sysctls listed here are covered, and only in init containers. Any other write fails without root.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator

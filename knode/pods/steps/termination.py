@@ -1,7 +1,5 @@
 """The file for the container's termination message, at the path that its program knows."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from knode.node.linux.host import make_file

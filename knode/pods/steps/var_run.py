@@ -5,8 +5,6 @@ Secret is read-only, so the mount point cannot be made. That is right for the st
 fails in the same way. `busybox` runs on Kubernetes, and a program of the machine has no image to follow.
 """
 
-from __future__ import annotations
-
 import os
 
 from knode.images.catalogue import links_var_run

@@ -1,7 +1,5 @@
 """Where the container finds the pod's volumes: at its mount paths, or else by `KUBELING_MOUNT_<VOLUME>`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Mapping

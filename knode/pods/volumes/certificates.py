@@ -4,8 +4,6 @@ Private keys are only in this object and in the pod's volumes. So a new agent as
 it has the answer. Source: pkg/kubelet/podcertificate/podcertificatemanager.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -3,8 +3,6 @@
 Source: pkg/kubelet/volumemanager/populator/desired_state_of_world_populator.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from typing import NamedTuple

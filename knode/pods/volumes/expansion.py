@@ -7,8 +7,6 @@ Source: pkg/volume/util/operationexecutor/node_expander.go, pkg/volume/util/resi
 Irreversible: a file system grows after reads of claim and volume, and not under `readOnly`.
 """
 
-from __future__ import annotations
-
 import stat
 from functools import partial
 

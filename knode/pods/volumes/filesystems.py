@@ -1,7 +1,5 @@
 """The file systems that a root agent mounts in a pod's sandbox: disks of `local` volumes, and NFS exports."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ that cleans the machine's /dev/shm reaches it, and it goes with the pod's last p
 the shim's working directory in /proc. Where the kernel gives no mount namespace, `knode.pods.memory_volumes` stands in.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The private key of a pod certificate, and the empty signing request that proves its possession."""
 
-from __future__ import annotations
-
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa

@@ -3,8 +3,6 @@
 Source: pkg/volume/local.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import stat

@@ -8,8 +8,6 @@ Irreversible: the removal only unlinks links. Disks, exports and CSI mounts exis
 cannot reach them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable

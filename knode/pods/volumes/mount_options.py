@@ -4,8 +4,6 @@ They are kept in the pod's directory, so that a container can restart with them 
 Source: pkg/volume/local, and mount(8) for the options that a bind mount has.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path

@@ -5,8 +5,6 @@ fails in a read-only volume. A file and a directory cannot cover each other. Las
 Source: runc libcontainer/rootfs_linux.go, makeMounts in pkg/kubelet/kubelet_pods.go.
 """
 
-from __future__ import annotations
-
 import enum
 from bisect import bisect_left
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Where a pod's containers mount one volume inside another. Pure. Source: pkg/volume/util/nested_volumes.go."""
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Container

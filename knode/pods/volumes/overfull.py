@@ -3,8 +3,6 @@
 A traced pod cannot mount, so its /dev/shm and its `emptyDir` volumes in memory are plain directories without a limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

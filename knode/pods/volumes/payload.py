@@ -6,8 +6,6 @@ the file or directory of the same name.
 Source: pkg/volume/util/atomic_writer.go, pkg/volume/util/nested_volumes.go.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os
@@ -79,7 +77,7 @@ def write(
             _write(f'{directory}/{fresh}/{check_path(name)}', file, gid)
         draft.unlink(missing_ok=True)
         os.symlink(fresh, draft)
-    except (OSError, VolumeError):  # the disk is full: the next try must find no less room than this one
+    except OSError, VolumeError:  # the disk is full: the next try must find no less room than this one
         shutil.rmtree(directory / fresh, ignore_errors=True)
         raise
     os.replace(draft, directory / '..data')

@@ -4,8 +4,6 @@ An update of the volume deletes the old files. A real mount keeps them open; her
 mount's source open too, but that of a pod which has outlived upgrades may not.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Collection, Sequence

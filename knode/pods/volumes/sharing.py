@@ -1,7 +1,5 @@
 """Finds the mount namespace and the shared directories that a pod's sandbox needs for mount propagation."""
 
-from __future__ import annotations
-
 import os
 
 from knode.pods.host import NodeServices

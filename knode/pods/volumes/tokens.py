@@ -3,8 +3,6 @@
 A token expires by the wall clock. That clock also advances while the machine is suspended, and it can be set back.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ The calling process takes the shim's part: it mounts, and reaps all of its child
 A `spec` is a container in the form of `ContainerSpec.to_json`.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Mapping, Sequence

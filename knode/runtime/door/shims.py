@@ -1,7 +1,5 @@
 """End the pods of an agent that has stopped. Their shims outlive it, and are found by their directories."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping
 from pathlib import Path

@@ -11,8 +11,6 @@ with `node_root`, the mount namespace of the node's root. At the end of the
 packets (the agent is gone) the zygote ends; its shims stay.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import gc

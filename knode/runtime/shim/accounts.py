@@ -3,8 +3,6 @@
 Source: OCI image-spec config.md (`User`), passwd(5), group(5).
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from typing import NamedTuple

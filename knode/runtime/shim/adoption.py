@@ -5,8 +5,6 @@ With one id all files belong to root of the node's user namespace. A change to a
 who needs them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Mapping, Sequence

@@ -9,8 +9,6 @@ the kernel's, in which only existing files can be covered. If a file is missing,
 Source: OpenJDK's cgroupSubsystem_linux.cpp, .NET's gc/unix/cgroup.cpp, Go's internal/runtime/cgroup, libuv's linux.c.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Collection, Iterable, Iterator, Mapping

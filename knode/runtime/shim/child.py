@@ -4,8 +4,6 @@ The child reports a failure before `exec` through a close-on-exec socket, so tha
 guessing from an exit code. The texts are those of runc, without the layers above it.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import json
@@ -156,7 +154,8 @@ def _limit(spec: Spec) -> None:
         kind = getattr(resource, name)
         hard = resource.getrlimit(kind)[1]
         # What we have been given ourselves cannot be exceeded.
-        resource.setrlimit(kind, tuple(pair if hard == resource.RLIM_INFINITY else [min(n, hard) for n in pair]))
+        soft, hard = pair if hard == resource.RLIM_INFINITY else [min(n, hard) for n in pair]
+        resource.setrlimit(kind, (soft, hard))
     adj = spec.get('oom_score_adj')
     if adj is not None:
         try:

@@ -1,7 +1,5 @@
 """The processes of a pod: containers, exec commands, and the orphans of both."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager

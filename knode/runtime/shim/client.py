@@ -1,7 +1,5 @@
 """One connection to the shim: lines of JSON both ways, descriptors beside them (SCM_RIGHTS)."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """One container as its shim sees it: a JSON-safe record, its streams, its log."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -11,8 +11,6 @@ Irreversible: for `Never` pods and ephemeral containers, the attempt is also syn
 attempt's log and writable layer are removed when the next one starts.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal
@@ -89,7 +87,7 @@ class Shim:
             return
         try:
             old = latest(host.read_file(STATE_FILE))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return
         for record in old['containers']:
             if not record['finished_ns']:

@@ -6,8 +6,6 @@ user's to change. A device on a read-only mount can still be written to.
 Source: mknod(2); createDevices and reOpenDevNull in runc's libcontainer/rootfs_linux.go.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

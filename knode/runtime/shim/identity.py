@@ -3,8 +3,6 @@
 Source: user_namespaces(7), capabilities(7), finalizeNamespace in runc's libcontainer/init_linux.go.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

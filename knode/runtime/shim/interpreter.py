@@ -4,8 +4,6 @@ A container's process is a fork of ours until its exec. If its command is /proc/
 leads there, it runs the machine's file, and can then reach that file by the same path (CVE-2019-5736 of runc).
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Mapping

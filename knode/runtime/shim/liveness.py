@@ -1,7 +1,5 @@
 """Tells whether a process is the shim of a pod directory."""
 
-from __future__ import annotations
-
 import os
 
 from knode.node.linux import host

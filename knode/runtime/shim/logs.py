@@ -8,8 +8,6 @@ A reader holds a shared `flock` on the file that it reads. That file and all new
 reader's backlog. The container never waits for a reader.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """The shim's event loop: one `poll`, one handler for each descriptor."""
 
-from __future__ import annotations
-
 import select
 from collections.abc import Callable
 

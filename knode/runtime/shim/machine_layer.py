@@ -10,8 +10,6 @@ entries, in which new names can be created, and its subdirectories get the overl
 Source: the kernel's filesystems/overlayfs.rst; "Restrictions on mount namespaces" in mount_namespaces(7).
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

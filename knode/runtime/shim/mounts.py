@@ -9,8 +9,6 @@ inherit them, and they go with its last process.
 Source: mount_namespaces(7).
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

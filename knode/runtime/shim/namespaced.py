@@ -1,7 +1,5 @@
 """The sandbox that isolates containers by the kernel's namespaces and mounts."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from knode.node.linux import kernel

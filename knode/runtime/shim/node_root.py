@@ -6,8 +6,6 @@ kernel ends it with the last one. The machine never sees its mounts.
 Source: the kernel's filesystems/sharedsubtree.rst, mount_namespaces(7).
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -5,8 +5,6 @@ command, and whatever the exit code is. Each attempt has groups of its own, so n
 Source: the kernel's admin-guide/cgroup-v2.rst and cgroup-v1/memory.rst, containerd's internal/cri/server/events.go.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterable

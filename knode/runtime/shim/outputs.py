@@ -1,7 +1,5 @@
 """Reads the output of containers, for their logs and for attached clients."""
 
-from __future__ import annotations
-
 import os
 import select
 from collections.abc import Callable

@@ -8,8 +8,6 @@ Source: mount_setattr(2), user_namespaces(7), the kernel's filesystems/idmapping
 Irreversible: the ids are free again once the shim has exited, when the kernel drops its lock.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

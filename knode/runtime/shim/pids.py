@@ -6,8 +6,6 @@ by hand: the shim is a child subreaper there, and a mark in the environment iden
 Source: pid_namespaces(7).
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

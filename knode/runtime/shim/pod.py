@@ -3,8 +3,6 @@
 Both functions take a request to the zygote, which `knode.runtime.requests.for_pod` writes.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from typing import Any

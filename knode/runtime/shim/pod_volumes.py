@@ -4,8 +4,6 @@
 directories and the links to devices are removed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

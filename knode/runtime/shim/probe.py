@@ -1,7 +1,5 @@
 """Probes the kernel's container features by trying them. Run it only in a child that exits afterwards."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

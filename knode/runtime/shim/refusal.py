@@ -1,7 +1,5 @@
 """Why a node runs no images in namespaces. The trial of a sandbox imports it, so it needs only the standard library."""
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import NamedTuple
 

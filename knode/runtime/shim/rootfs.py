@@ -6,8 +6,6 @@ Source: OCI runtime-spec config-linux.md (default file systems and devices), the
 Kubernetes pkg/securitycontext/util.go (masked and read-only paths).
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """The interface of the two ways to give a process a container's files and user: `namespaced` and `traced`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Protocol
 

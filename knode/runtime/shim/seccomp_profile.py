@@ -4,8 +4,6 @@ Source: seccomp(2); containerd contrib/seccomp/seccomp_default.go for which capa
 lists what is allowed. This one lists what is denied, and also denies every call newer than the list.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Iterable, Sequence
 

@@ -3,8 +3,6 @@
 Protocol: one JSON object a line. Requests carry `id` and `op`, answers repeat `id`, events carry `event`.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import socket

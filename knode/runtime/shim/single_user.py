@@ -5,8 +5,6 @@ the question for a socket's peer, go to `switches`. No other call is slowed down
 Source: seccomp_unotify(2); the filter follows the idea of Charliecloud's root emulation (arXiv 2405.06085).
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -5,8 +5,6 @@ Appending a line costs a third of replacing the file, because no file is created
 slow down after many recent deletions (the kernel scans every freed inode).
 """
 
-from __future__ import annotations
-
 import json
 import os
 from typing import Any

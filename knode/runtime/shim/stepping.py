@@ -5,8 +5,6 @@ Nothing here waits. Work that spans several stops is a generator, which is sent 
 Source: ptrace(2).
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Generator, Sequence
 from typing import NamedTuple
@@ -51,7 +49,7 @@ class Stepped(Tracee):
         self.registers[RESULT] = value
         self.store()
 
-    def postpone(self, entry: Stop) -> Generator[None, Stop, None]:
+    def postpone(self, entry: Stop) -> Generator[None, Stop]:
         """Put off the call that the thread is entering, so that it can make others. No signal handler runs."""
         self.block_signals()
         self.load()

@@ -9,8 +9,6 @@ The shim cannot trace a process under a debugger, with `kernel.yama.ptrace_scope
 uses seccomp notifications itself. The pod then gets the warning UserNotSwitched.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os
@@ -77,7 +75,7 @@ class Thread(Stepped):
         """Whether its process is known to have other threads."""
         self.entering = -1
         """The namespace that the shim is having it enter."""
-        self.script: Generator[None, Stop, None]
+        self.script: Generator[None, Stop]
 
 
 class Switches:
@@ -115,7 +113,7 @@ class Switches:
                 asked.answer(asked.give(entering))
             else:
                 self._change(asked, thread, complain)
-        except (OSError, ValueError):  # no Unix socket, a peer outside the pod, a caller without ids or descriptors
+        except OSError, ValueError:  # no Unix socket, a peer outside the pod, a caller without ids or descriptors
             asked.leave_to_kernel()
 
     def _ids(self, tid: int) -> Credentials:
@@ -220,7 +218,7 @@ class Switches:
         else:
             thread.resume()
 
-    def _follow(self, t: Thread) -> Generator[None, Stop, None]:
+    def _follow(self, t: Thread) -> Generator[None, Stop]:
         """What happens at the calls of a thread. The tracing ends when this returns."""
         why = 'it has several threads, or has kept the right to switch back'
         try:
@@ -251,7 +249,7 @@ class Switches:
             with contextlib.suppress(OSError):
                 t.complain(_failure(self._users.status(t.tid), t.ids, why))
 
-    def _settle(self, t: Thread, entry: Stop, status: dict[str, str]) -> Generator[None, Stop, None]:
+    def _settle(self, t: Thread, entry: Stop, status: dict[str, str]) -> Generator[None, Stop]:
         """Have the thread enter the namespace with its new ids. Raises OSError."""
         t.entering = os.dup(self._users.for_thread(t.tid, t.ids.uids.effective, t.ids.gids.effective))
         try:
@@ -269,7 +267,7 @@ class Switches:
             raise OSError(-result, os.strerror(-result))
 
 
-def _limit_capabilities(t: Thread, stack: int, status: dict[str, str]) -> Generator[None, Stop, None]:
+def _limit_capabilities(t: Thread, stack: int, status: dict[str, str]) -> Generator[None, Stop]:
     """Take back the capabilities that entering a namespace gives. Source: capabilities(7)."""
     bounding, permitted, effective, inheritable, ambient = (
         int(status[f'Cap{name}'], 16) for name in ('Bnd', 'Prm', 'Eff', 'Inh', 'Amb')

@@ -1,7 +1,5 @@
 """The sandbox that needs no privilege: a tracer shows each container its files and its user. It isolates nothing."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 

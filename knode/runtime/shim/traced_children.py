@@ -1,7 +1,5 @@
 """The processes of a traced pod. Its tracer is one more child of the shim, and starts with the first container."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -5,8 +5,6 @@ which go through the code of a real shim. If the container starts, overlayfs is 
 The second form prints a line with the name of the cause, and then its detail.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

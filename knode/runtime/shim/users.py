@@ -6,8 +6,6 @@ kernel lets a process look into another only within a namespace.
 Source: user_namespaces(7), "Ptrace access mode checking" in ptrace(2).
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable

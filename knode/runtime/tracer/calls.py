@@ -5,8 +5,6 @@ fields. The filter (`dispatch`) and the manual's page traced-calls.md are made f
 Source: the kernel's asm/unistd_64.h and asm-generic/unistd.h; a test compares them.
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 

@@ -1,7 +1,5 @@
 """Turns the table of `calls` into the handlers of one pod, and into the seccomp filter that stops their calls."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable, Mapping
 from types import MethodType

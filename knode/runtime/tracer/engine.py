@@ -1,7 +1,5 @@
 """Follows the containers of a pod: which thread belongs to which, and when each ends."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -3,8 +3,6 @@
 The caller stays the parent of its containers, so it waits for them and signals them as it does without a tracer.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import json

@@ -5,8 +5,6 @@ records them in a file, by which the shim or the agent removes them if the trace
 Source: sysvipc(7), mq_overview(7).
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Gives traced threads a short path to a file that the tracer has open."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import itertools

@@ -5,8 +5,6 @@ same reason the machine's id of process 1 stays valid as a second name.
 Source: pid_namespaces(7).
 """
 
-from __future__ import annotations
-
 from typing import Literal
 
 Kind = Literal['own', 'pod', 'machine', 'alias']

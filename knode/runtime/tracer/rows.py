@@ -1,7 +1,5 @@
 """The form of a row in `calls`, and the conditions under which its call stops."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 

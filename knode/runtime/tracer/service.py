@@ -4,8 +4,6 @@ The engine blocks in waitpid, which is the fastest way to learn of a stop. So a 
 and then sends the signal `WAKE_UP` until the tracer has accepted that.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import gc

@@ -1,7 +1,5 @@
 """What the tracer has to know about a container."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """A traced thread as the handler of a call sees it, with the process, container and pod that it belongs to."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import json

@@ -3,8 +3,6 @@
 Source: capabilities(7), credentials(7).
 """
 
-from __future__ import annotations
-
 import errno
 import struct
 from collections.abc import Sequence

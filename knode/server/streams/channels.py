@@ -5,8 +5,6 @@ follows it. The base64 protocols, for clients that can only send text, use an AS
 Source: apimachinery/pkg/util/remotecommand/constants.go, pkg/util/httpstream/wsstream/conn.go.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 import contextlib
@@ -81,7 +79,7 @@ class Socket:
                 return data[0], data[1:]
             try:
                 return int(data[:1]), base64.b64decode(data[1:], validate=True)
-            except (ValueError, binascii.Error):
+            except ValueError, binascii.Error:
                 continue
         return None
 

@@ -1,7 +1,5 @@
 """Awaiting file descriptors: pipes and terminals, without a thread."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import struct

@@ -1,7 +1,5 @@
 """`/exec` and `/attach`: connects a client's streams to a new command in a container, or to the container itself."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

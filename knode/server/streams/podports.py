@@ -3,8 +3,6 @@
 Source of the error text: kubelet cri/streaming/portforward/httpstream.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -5,8 +5,6 @@ one first. The connections to the pod are made at once, and the WebSocket ends w
 Source: kubelet cri/streaming/portforward/websocket.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import struct

@@ -5,8 +5,6 @@ the same. Source: kubelet cri/streaming/portforward/httpstream.go, apimachinery 
 connection, containerd internal/cri/server/sandbox_portforward_linux.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Mapping

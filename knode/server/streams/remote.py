@@ -6,8 +6,6 @@ A command outlives its client: it gets the input that has arrived and then its e
 Source: apimachinery pkg/util/remotecommand.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -3,8 +3,6 @@
 Source: the SPDY Protocol, draft 3.1, §2; the compression dictionary is its §2.6.10.1.
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Iterator, Mapping

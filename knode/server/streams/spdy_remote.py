@@ -4,8 +4,6 @@ The client opens all of them, says in the header `streamType` what each is for, 
 command begins. Source: kubelet cri/streaming/remotecommand/httpstream.go.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Set
 from typing import Any

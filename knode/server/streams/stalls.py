@@ -5,14 +5,10 @@ No pong is awaited: that of a live client waits behind its input, and some clien
 Other connections get no pings, as from a kubelet. TCP keepalive ends them if the client's machine is gone.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
-T = TypeVar('T')
 PING_S = 30.0
 """The interval of the pings to a client whose input is stalled."""
 
@@ -23,7 +19,7 @@ class Stalls:
     def __init__(self) -> None:
         self._delivery: Awaitable[object] | None = None
 
-    async def watch(self, delivery: Awaitable[T]) -> T:
+    async def watch[T](self, delivery: Awaitable[T]) -> T:
         self._delivery = delivery
         try:
             return await delivery

@@ -4,8 +4,6 @@ Clients list their protocols in `X-Stream-Protocol-Version`, preferred first. Th
 one. Source: apimachinery pkg/util/httpstream/httpstream.go, spdy/upgrade.go.
 """
 
-from __future__ import annotations
-
 import contextlib
 import struct
 from collections.abc import AsyncIterator, Mapping, Sequence

@@ -4,8 +4,6 @@ Each subcommand is a function `(arguments) -> exit code` of a module of its own,
 container that starts in milliseconds makes tests of timing honest. Source: test/images/agnhost.
 """
 
-from __future__ import annotations
-
 import importlib
 import signal
 import sys

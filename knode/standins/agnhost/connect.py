@@ -1,7 +1,5 @@
 """agnhost subcommands that connect to a server and report whether they got through."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """agnhost subcommands that look at files and print what they find."""
 
-from __future__ import annotations
-
 import os
 import random
 import stat

@@ -1,7 +1,5 @@
 """`agnhost grpc-health-checking`: the gRPC health service, as much HTTP/2 as a probe's single call needs."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from threading import Event, Timer

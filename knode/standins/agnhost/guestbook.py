@@ -3,8 +3,6 @@
 Source: test/images/agnhost/guestbook.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from http.client import HTTPConnection, HTTPException
@@ -64,7 +62,7 @@ class Guestbook:
         for replica in [*self._replicas]:
             try:
                 _ask(replica, self._backend_port, 'set', {'key': key, 'value': value})
-            except (OSError, HTTPException):
+            except OSError, HTTPException:
                 self._replicas.discard(replica)  # it is gone; another one registers by itself
         return _said('Updated')
 
@@ -75,7 +73,7 @@ class Guestbook:
                 known = json.loads(_ask(primary, self._backend_port, 'register', {'host': host()}))['data']
                 self._entries |= json.loads(known)
                 return
-            except (OSError, HTTPException, ValueError):
+            except OSError, HTTPException, ValueError:
                 time.sleep(REGISTER_S)
 
 

@@ -1,7 +1,5 @@
 """agnhost subcommands that answer HTTP, on bare sockets as in `knode.standins.hello`."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable
@@ -77,7 +75,7 @@ def serve(port: int, answer: Callable[[str, str, dict[str, str]], Answer]) -> in
                 print(f'{line[0]} {line[1]} {code}', flush=True)
                 head = f'HTTP/1.1 {code} x\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n'
                 connection.sendall(head.encode() + (b'' if line[0] == 'HEAD' else body))
-        except (OSError, ValueError):  # the peer is gone, or does not speak HTTP
+        except OSError, ValueError:  # the peer is gone, or does not speak HTTP
             return
 
     return accept(port, one)

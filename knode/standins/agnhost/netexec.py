@@ -1,7 +1,5 @@
 """`agnhost netexec`: a server that reports its identity and runs the HTTP and UDP commands of network tests."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

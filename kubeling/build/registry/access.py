@@ -4,8 +4,6 @@ The kernel names the user of the client's socket. Root is admitted because it ca
 Docker's daemon pushes as root. Source: sock_diag(7); Fetch Metadata Request Headers (W3C).
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

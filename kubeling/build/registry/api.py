@@ -1,7 +1,5 @@
 """The routes of the OCI distribution API. Source: opencontainers/distribution-spec 1.1; `_catalog` is Docker's."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
@@ -214,7 +212,7 @@ async def _body(request: web.Request) -> AsyncIterator[bytes]:
                 chunk = await request.content.readany()
         except TimeoutError:
             raise Refusal(408, 'SIZE_INVALID', f'no byte of the body has arrived for {SILENCE_S:g} s') from None
-        except (ConnectionError, HttpProcessingError, web.RequestPayloadError):
+        except ConnectionError, HttpProcessingError, web.RequestPayloadError:
             raise Refusal(400, 'SIZE_INVALID', 'the body is incomplete') from None
         if not chunk:
             return

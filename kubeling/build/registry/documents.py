@@ -1,7 +1,5 @@
 """What the registry reads in a manifest or index. Source: opencontainers/image-spec, manifest.md and image-index.md."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The registry's refusals. Source of the codes and the body: opencontainers/distribution-spec, "Error Codes"."""
 
-from __future__ import annotations
-
 import orjson
 
 

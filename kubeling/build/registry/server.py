@@ -1,7 +1,5 @@
 """The registry's process: its settings, its listeners, and its periodic clean-up."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import AsyncIterator, Sequence

@@ -5,8 +5,6 @@ No change spans an `await`, so the sweep never sees half of one. A damaged file 
 replaces it. All methods may raise OSError.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterator, Sequence
@@ -53,7 +51,7 @@ class Storage:
         try:
             if read_state(env.disk, root / 'version')['version'] > VERSION:
                 raise DataLost(f'{root} was written by a newer release; use that one, or delete the directory.')
-        except (FileNotFoundError, Damaged):
+        except FileNotFoundError, Damaged:
             env.disk.mkdir(root / 'blobs')
             write_state(env.disk, root / 'version', {'version': VERSION})
 

@@ -9,8 +9,6 @@ Irreversible: a removal needs all manifests and tags of the repository, read wit
 read error ends the sweep.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Blobs that are being pushed. Their state is in memory, so a restart of the registry ends them."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

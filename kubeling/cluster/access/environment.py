@@ -1,7 +1,5 @@
 """The environment that points a child process at a test cluster, and away from the user's own."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Runs a command in this process's place: it has the terminal, gets the signals and decides the exit code."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

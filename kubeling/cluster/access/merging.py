@@ -3,8 +3,6 @@
 Source: client-go tools/clientcmd/config.go (ModifyConfig, which file is written, `<file>.lock`).
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

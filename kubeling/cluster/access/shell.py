@@ -1,7 +1,5 @@
 """Runs a command in the network of a private node, with the cluster's DNS, the user's id and the user's files."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

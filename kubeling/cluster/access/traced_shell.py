@@ -1,7 +1,5 @@
 """Runs a command of `kctl shell` in a cluster that traces its pods: under a tracer with the network of a node."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

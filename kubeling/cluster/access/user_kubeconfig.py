@@ -3,8 +3,6 @@
 The entries refer to the cluster's certificate files, so they stay valid when those are renewed or rotated.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Opens the file, pipe or device that an `--output` names."""
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Turns the flags of upstream's `kube-apiserver` into the settings of ours, for envtest and for kind."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, get_origin
 

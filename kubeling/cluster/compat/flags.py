@@ -1,7 +1,5 @@
 """The command line of a Go program, and how a stand-in reports what it cannot take of it."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable, Sequence

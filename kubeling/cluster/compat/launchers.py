@@ -1,7 +1,5 @@
 """Shell scripts that run Kubeling under the name of another program, such as `kind` or `etcd`."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

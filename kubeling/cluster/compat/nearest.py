@@ -3,8 +3,6 @@
 Such a project was not written for Kubeling. Most of its tests pass without the rest, so that gets a warning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable
 from functools import partial
 

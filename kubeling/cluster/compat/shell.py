@@ -1,7 +1,5 @@
 """`kctl kind env`: puts `kind` and `docker` on the PATH of one shell."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shlex
@@ -56,6 +54,6 @@ def strictness(accepted: frozenset[Gap]) -> str:
 def _works(program: str) -> bool:
     try:
         Engine(program).require_running()
-    except (ClusterError, OSError):
+    except ClusterError, OSError:
         return False
     return True

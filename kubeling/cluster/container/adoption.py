@@ -4,8 +4,6 @@
 installed. This module therefore uses only the standard library.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -3,8 +3,6 @@
 Unlike `docker exec`, this can mount the files that the command names, passes signals on, and needs no running cluster.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterable, Sequence

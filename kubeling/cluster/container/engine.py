@@ -1,7 +1,5 @@
 """The command line of Docker or Podman. Both take the same arguments for all that is used here."""
 
-from __future__ import annotations
-
 import functools
 import json
 import os

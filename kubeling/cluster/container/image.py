@@ -1,7 +1,5 @@
 """Builds the container's image: a base with Python, Kubeling's dependencies for Linux, and the code that runs now."""
 
-from __future__ import annotations
-
 import hashlib
 import importlib.metadata
 import io

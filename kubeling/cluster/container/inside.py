@@ -5,8 +5,6 @@ start            starts the cluster, by the `StartRequest` on standard input
 run COMMAND…     runs a forwarded command
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

@@ -1,7 +1,5 @@
 """The last step of the image's build. It makes the copied code importable, compiled and readable for any user."""
 
-from __future__ import annotations
-
 import compileall
 import os
 import site

@@ -1,7 +1,5 @@
 """Creates, starts, stops and deletes a cluster in a container. The functions raise ClusterError and OSError."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """Decides whether a cluster runs on this machine or in a container."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from pathlib import Path

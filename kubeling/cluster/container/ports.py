@@ -1,7 +1,5 @@
 """The ports that the engine publishes for a cluster. Each has the same loopback address inside and outside."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Collection, Iterable

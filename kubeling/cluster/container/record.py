@@ -1,7 +1,5 @@
 """`container.json`: the file by which a data directory names the container and the volumes of its cluster."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass

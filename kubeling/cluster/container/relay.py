@@ -1,7 +1,5 @@
 """Carries the published ports from the container's interface to its loopback, where the cluster listens."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """The files and environment variables of this machine that a container gets. A file keeps its path."""
 
-from __future__ import annotations
-
 import contextlib
 import csv
 import io

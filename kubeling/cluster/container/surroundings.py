@@ -4,8 +4,6 @@ They go in as a file, which `adoption` reads. An engine's options would not do: 
 engine keeps its options with the container or the image.
 """
 
-from __future__ import annotations
-
 import configparser
 import contextlib
 import json
@@ -93,7 +91,7 @@ def _pip_settings() -> dict[str, str]:
     for file in (*(folder / 'pip.conf' for folder in folders), named):
         try:
             parser.read(file)
-        except (configparser.Error, UnicodeError):  # the error would quote the line, which may hold a password
+        except configparser.Error, UnicodeError:  # the error would quote the line, which may hold a password
             raise ClusterError(f"{file} is not a valid file of pip's settings.") from None
     entries = [entry for section in ('global', 'install') if section in parser for entry in parser.items(section)]
     return {'PIP_' + key.removeprefix('--').replace('-', '_').upper(): value for key, value in entries}

@@ -3,8 +3,6 @@
 The request is a lock on a file, so it also ends when the requesting process is killed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

@@ -1,7 +1,5 @@
 """`backups.json` in a data directory: how the last backup went, and which files the schedule has made."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -6,8 +6,6 @@ the loopback addresses, in any container and of any user, and releases it when t
 ended. No file has to be there for that: a cluster is found by its claim when its directory has been moved or deleted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import hashlib

@@ -1,7 +1,5 @@
 """Notices a data directory in which the cluster's keys are not private."""
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Iterator
 

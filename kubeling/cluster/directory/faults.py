@@ -5,8 +5,6 @@ supervisor of its victim, and the run that has drawn it. So a `kctl chaos run` t
 `kubeling.cluster.supervisor.faults` and `member_faults` beside it apply the faults.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import signal

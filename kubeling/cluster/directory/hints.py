@@ -1,7 +1,5 @@
 """Suggests next commands in the form that works in the user's shell."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Finds a running cluster whose installation has gone or changed, by the pid files of its supervisors."""
 
-from __future__ import annotations
-
 import orjson
 
 from kcore.env import Env
@@ -28,7 +26,7 @@ def _recorded(layout: Layout, supervisor: str, env: Env) -> Installation | None:
     try:
         recorded = orjson.loads(env.disk.read(layout.pid_file(supervisor)))['installation']
         return Installation(*(recorded[field] for field in Installation._fields))
-    except (FileNotFoundError, ValueError, KeyError):
+    except FileNotFoundError, ValueError, KeyError:
         return None
 
 

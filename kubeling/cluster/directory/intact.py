@@ -1,7 +1,5 @@
 """Checks that keep a cluster with missing data from being mistaken for a new one."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kcore.env import Disk, Env

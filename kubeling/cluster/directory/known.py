@@ -3,8 +3,6 @@
 Each has a link in ~/.local/share/kubeling/clusters.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os
@@ -33,6 +31,6 @@ def directories(env: Env) -> list[Path]:
     """The remembered directories that exist. A user without a readable home has none."""
     try:
         links = [_folder() / name for name in env.disk.listdir(_folder())]
-    except (OSError, RuntimeError):
+    except OSError, RuntimeError:
         return []
     return sorted({link.resolve() for link in links if os.path.isdir(link)})

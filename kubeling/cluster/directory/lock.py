@@ -1,7 +1,5 @@
 """One command at a time changes a cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

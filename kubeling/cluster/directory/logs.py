@@ -1,7 +1,5 @@
 """A component's log: written by the component, rotated by size, read by the supervisor after a crash."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path
@@ -66,5 +64,5 @@ def last_error(log: Path) -> str:
         lines = f.read().splitlines()
     try:
         return str(orjson.loads(lines[-1])['err'])[:ERROR_CHARS_MAX]
-    except (IndexError, KeyError, ValueError):
+    except IndexError, KeyError, ValueError:
         return lines[-1].decode(errors='replace')[:ERROR_CHARS_MAX] if lines else ''

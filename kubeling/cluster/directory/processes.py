@@ -1,7 +1,5 @@
 """Process identity, and the state that a new process inherits from its parent."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os
@@ -76,7 +74,7 @@ def identified(text: bytes) -> psutil.Process | None:
         known = orjson.loads(text)
         found = psutil.Process(known['pid'])
         return found if _is(found, known) else None
-    except (FileNotFoundError, ValueError, KeyError, TypeError, psutil.Error):
+    except FileNotFoundError, ValueError, KeyError, TypeError, psutil.Error:
         return None
 
 

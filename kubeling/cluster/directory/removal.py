@@ -4,8 +4,6 @@ Irreversible: only known names are deleted. With an unreadable `cluster.json`, o
 inside one of those folders goes too.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

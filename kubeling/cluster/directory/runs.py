@@ -1,7 +1,5 @@
 """Records each start, readiness and end of a component, for `--component-pods`."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import replace

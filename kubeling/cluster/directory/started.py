@@ -5,8 +5,6 @@ Each has a record in ~/.local/share/kubeling/started. That names the time of its
 directory at the same path.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os
@@ -41,7 +39,7 @@ def _content(data: Path) -> bytes:
 def _is_recorded(data: Path, env: Env) -> bool:
     try:
         return env.disk.read(_record(data)) == _content(data)
-    except (OSError, RuntimeError):
+    except OSError, RuntimeError:
         return False
 
 
@@ -61,7 +59,7 @@ def directories(env: Env) -> list[Path]:
     """The directories that this user has started, and that are still the same. Without a readable home, none."""
     try:
         return [data for _, data in _records(env) if _is_recorded(data, env)]
-    except (OSError, RuntimeError):
+    except OSError, RuntimeError:
         return []
 
 

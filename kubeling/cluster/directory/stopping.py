@@ -1,7 +1,5 @@
 """End processes of a local cluster: SIGTERM, then SIGKILL after a deadline."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from collections.abc import Callable, Iterable, Mapping

@@ -3,8 +3,6 @@
 The kernel reports the current path of an open file, so a cluster is found even after its directory has moved.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

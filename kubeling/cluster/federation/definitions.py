@@ -1,7 +1,5 @@
 """The CustomResourceDefinitions of hubs and members."""
 
-from __future__ import annotations
-
 import pkgutil
 from functools import cache
 

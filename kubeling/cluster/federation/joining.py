@@ -1,7 +1,5 @@
 """Adds a member to a hub, and removes it. Both can be repeated after an interruption."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Mapping, Sequence

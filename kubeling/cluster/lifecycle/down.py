@@ -1,7 +1,5 @@
 """Stop a local cluster: its supervisors in good order, then whatever has outlived one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Run one of the examples that come with the program."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """`kctl upgrade --kubernetes-version`: check a running cluster against another release, and move it there."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

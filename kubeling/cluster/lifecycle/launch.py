@@ -4,8 +4,6 @@ A background cluster is tied to its launcher until the launcher releases it. If 
 error), the cluster stops. `up --with-parent` also ties it permanently to another process.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib

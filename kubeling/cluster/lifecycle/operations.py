@@ -4,8 +4,6 @@
 `kctl.verbs.lib.machines.operations_in` chooses between the two.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from typing import Protocol

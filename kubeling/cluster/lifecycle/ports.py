@@ -1,7 +1,5 @@
 """Chooses free addresses and ports for a cluster."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """What a local cluster needs before it starts: its settings, free addresses, certificates."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

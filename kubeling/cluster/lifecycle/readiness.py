@@ -4,8 +4,6 @@ The store, the API server and the managers report on a pipe, nodes through a wat
 exceptions, because a component that fails at each request neither ends nor reports anything.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -1,7 +1,5 @@
 """Announces the cluster's own registry where tools such as Tilt look for one. Source: KEP-1755."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kclient.api import Client

@@ -9,8 +9,6 @@ Irreversible: the user's command removes a member by the status after a lineariz
 its quorum, and the data are kept. The same holds for the member of a removed machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

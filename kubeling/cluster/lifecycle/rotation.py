@@ -5,8 +5,6 @@ Every process reads its files anew by itself (`kcore/network/tls.py`, `kclient/t
 only writes files, in an order that makes each certificate trusted before it is used.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kclient.blocking.errors import Refused, Unreachable

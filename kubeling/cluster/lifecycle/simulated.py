@@ -3,8 +3,6 @@
 Irreversible: they come from a fresh list by label, and are deleted by name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

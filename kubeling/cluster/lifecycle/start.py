@@ -1,7 +1,5 @@
 """`kctl cluster up` and `restart`: start a local cluster in the background, unless it runs already."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from contextlib import AbstractContextManager

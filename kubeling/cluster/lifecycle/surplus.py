@@ -3,8 +3,6 @@
 They are not deleted, because a later start may want them back with their labels, pods and volumes.
 """
 
-from __future__ import annotations
-
 import re
 
 from kclient.api import Client

@@ -8,8 +8,6 @@ The kernel of a frozen server accepts connections too. A handshake that it leave
 server, where new connections then go. It loses its other connections when the coordinator reports it as unhealthy.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Collection, Sequence

@@ -5,8 +5,6 @@ start CronJobs and end deadlines for the whole cluster, so its manager does not 
 clocks, and tells the supervisor through a file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

@@ -4,8 +4,6 @@ It follows the roster, runs the balancer over the API servers, renews the machin
 keys. On a server it also keeps that server's entry in the roster, and promotes learners while its store member leads.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

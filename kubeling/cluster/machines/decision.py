@@ -1,7 +1,5 @@
 """Decides what `kctl server` or `kctl agent` does with its data directory. Pure; `launch.py` carries it out."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from datetime import date
 

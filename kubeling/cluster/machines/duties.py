@@ -1,7 +1,5 @@
 """What a coordinator does after each change of the roster, and periodically. Every step can be repeated."""
 
-from __future__ import annotations
-
 import contextlib
 
 import structlog

@@ -5,8 +5,6 @@ The store gets a new directory, and the layout is saved last. Until then the ear
 Irreversible: the keys of a failed join are deleted only without a `cluster.json`, and without remains of a cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

@@ -1,7 +1,5 @@
 """What `kctl server` and `kctl agent` print while the machine comes up."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -8,8 +8,6 @@ Irreversible: a pod is released once a read finds its former Node gone, or that 
 gated pod, the node must have renewed its Lease 45 s ago.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection
 from datetime import datetime, timedelta

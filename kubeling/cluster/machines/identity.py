@@ -8,8 +8,6 @@ Irreversible: a machine starts at a new address only if nothing answers with its
 is not renewed (if a server answers), and it has the same machine id or `--moved`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """Turn a directory into a further machine of a cluster. The layout is saved last, so a failed join can be repeated."""
 
-from __future__ import annotations
-
 from kclient.api import Client
 from kclient.errors import Forbidden, NotFound
 from kcore import __version__

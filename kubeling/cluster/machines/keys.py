@@ -1,7 +1,5 @@
 """The keys that all servers share. Each server issues its own certificates with them."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 from dataclasses import dataclass, field

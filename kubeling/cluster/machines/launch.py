@@ -1,7 +1,5 @@
 """Start a machine, from whatever its directory holds, and supervise it until it is stopped."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """What the store members' statuses tell about their logs: how far each goes, and which are at odds. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """A node agent without a supervisor: what `kctl agent` runs in a cluster that `kctl server` did not start."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """The store's membership follows the servers: each joins as a learner, and an odd number of them vote."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """The process that prints to the terminal of `kctl server` or `kctl agent`: the greeting, then the cluster's health."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The form of `kubeling.cluster.lifecycle.operations.ClusterOperations` for one machine of a cluster of several."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Its store member is then the only voter that it knows. It elects itself, and the
 quorum overrules any peer (`kstore.member.histories`). It would serve old objects beside the real cluster.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -3,8 +3,6 @@
 Store members and API servers are asked one by one, so the overview also works after the majority is lost.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections import Counter

@@ -1,7 +1,5 @@
 """The certificates and flags of one machine: those of a local cluster, with the addresses from the roster."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from functools import cached_property

@@ -3,8 +3,6 @@
 The other side is not authenticated, because a wrong clock is among the causes to find. Only reports use the result.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

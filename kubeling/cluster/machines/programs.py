@@ -4,8 +4,6 @@ The roster has the cluster's value, and each layout the value that its machine r
 another value announces it in the roster. The other machines then restart the components that enforce it.
 """
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The checks before `kctl server --recover`, which makes one server's log the only history of the cluster."""
 
-from __future__ import annotations
-
 from kcore.env import Env
 from kstore.member.disputes import LogEnd
 from kstore.ops import backup

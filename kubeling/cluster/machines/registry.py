@@ -4,8 +4,6 @@ One server has it, and says so in the roster. The other nodes pull from that ser
 (`knode.images.registry.sharing`), so an image has the same name on all machines.
 """
 
-from __future__ import annotations
-
 from kcore.ip import join_address
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines.roster import Roster

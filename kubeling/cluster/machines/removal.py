@@ -6,8 +6,6 @@ Irreversible: the machine must answer, unless the command has `--force`. Pods ar
 and the Node by its name.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable

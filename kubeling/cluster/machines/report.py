@@ -11,8 +11,6 @@ The JSON has these fields:
   ahead of this server's, to about a second.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 from typing import Any

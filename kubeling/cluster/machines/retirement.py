@@ -3,8 +3,6 @@
 Irreversible: its keys are deleted once the signed roster lists its uid as removed.
 """
 
-from __future__ import annotations
-
 from kcore.env import Env
 from knode.images.door.directories import remove_tree
 from kubeling.cluster.errors import ClusterError

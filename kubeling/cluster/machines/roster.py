@@ -5,8 +5,6 @@ servers can change it, because it is signed with the key of the cluster's author
 roster that it has seen, and starts from that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

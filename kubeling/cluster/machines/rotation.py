@@ -4,8 +4,6 @@ Each step is a generation of the shared keys. It travels in a Secret, encrypted 
 The roster names the current generation, and each machine confirms it in an annotation of its Node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Format: MAGIC, a salt, then chunks of a 4-byte length and AES-256-GCM ciphertext
 nonce is its number, and an empty chunk ends the stream, so reordering and truncation are detected.
 """
 
-from __future__ import annotations
-
 import functools
 import io
 import itertools

@@ -4,8 +4,6 @@ A system unit runs as the owner of the data directory. Variables may hold passwo
 beside the unit, with the mode 0600, and `--print` leaves them out.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

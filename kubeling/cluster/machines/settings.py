@@ -1,7 +1,5 @@
 """The options of `kctl server` and `kctl agent`: their defaults, their checks, and the layout that follows."""
 
-from __future__ import annotations
-
 import re
 import socket
 from dataclasses import replace

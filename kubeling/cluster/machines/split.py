@@ -5,8 +5,6 @@ were lost or only cut off, so they decide. A side that still serves goes on, and
 sides have writes that the other lacks, and only an administrator may give one up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from kcore.env import Env

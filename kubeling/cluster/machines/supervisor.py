@@ -4,8 +4,6 @@ For an upgrade the process executes the new release, so it keeps its id, its chi
 new program adopts the children and restarts them one at a time.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

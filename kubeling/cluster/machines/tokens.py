@@ -1,7 +1,5 @@
 """Join tokens of a cluster of several machines. A server's token also unlocks an encrypted copy of the shared keys."""
 
-from __future__ import annotations
-
 import asyncio
 
 from kclient.api import Client

@@ -3,8 +3,6 @@
 The server is not authenticated here. So the result only chooses a message, or leads to a join, whose token does that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl
@@ -71,7 +69,7 @@ async def lockout(layout: MachineLayout, url: str, env: Env) -> Lockout | None:
         theirs = None
         if await _has_unknown_issuer(url, known.authority, env):
             return Lockout.NEW_KEYS
-    except (JoinError, TimeoutError):
+    except JoinError, TimeoutError:
         return None
     if theirs and not verified(data, known.authority):
         return Lockout.NEW_KEYS

@@ -1,7 +1,5 @@
 """`kctl upgrade`: move this machine to the Kubeling that runs the command, or the cluster to another Kubernetes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """The upkeep of one machine of a cluster of several. Its coordinator renews the certificates."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kcore.env import Env

@@ -4,8 +4,6 @@
 nor dismissed.
 """
 
-from __future__ import annotations
-
 import os
 import ssl
 

@@ -3,8 +3,6 @@
 All machines are within one minor version of each other, and no agent has a newer minor version than a server.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import NamedTuple

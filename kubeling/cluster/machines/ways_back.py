@@ -3,8 +3,6 @@
 Each command is one that works in that state, and each that loses writes says so. `kctl help disks` has the states.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from kubeling.cluster.machines.logs import StoreLogs

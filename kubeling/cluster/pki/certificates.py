@@ -5,8 +5,6 @@ Names and groups follow kubeadm: the common name is the user, each organization 
 Source: kubernetes.io/docs/setup/best-practices/certificates.
 """
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import re

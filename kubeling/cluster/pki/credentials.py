@@ -3,8 +3,6 @@
 `pki.py` makes the certificates. This module does without `cryptography`, so a supervisor can import it.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Each such write is sent as a dry run, in the name of its component. That works w
 a webhook that hangs for longer than the component waits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import shlex
 from collections.abc import Sequence
@@ -123,7 +121,7 @@ async def _refusal(client: Client, write: OwnWrite) -> str:
         if code == 404 and resource != PODS:
             new = {'apiVersion': resource.api_version, 'kind': resource.kind, 'metadata': {'name': write.name}}
             _, message = await send('POST', resource.path(write.namespace), new, 'application/json')
-    except (ClientError, aiohttp.ClientError):
+    except ClientError, aiohttp.ClientError:
         return ''  # see `refusals`
     return message
 

@@ -1,7 +1,5 @@
 """What the machine gives containers, as its node agents have found out."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Health checks of a cluster's parts. A healthy part costs one request on a connection that stays open."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

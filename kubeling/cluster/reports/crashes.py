@@ -1,7 +1,5 @@
 """Finds the exceptions that the components of a starting cluster log again and again."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections import Counter
@@ -63,6 +61,6 @@ def _exceptions(text: str) -> Iterator[str]:
         if '"exception"' in line:
             try:
                 traceback = orjson.loads(line)['exception']
-            except (KeyError, TypeError, ValueError):  # other output that has this word
+            except KeyError, TypeError, ValueError:  # other output that has this word
                 continue
             yield from _ERROR_LINE.findall(traceback)[-1:]  # the earlier ones are its causes

@@ -1,7 +1,5 @@
 """The health of a cluster's parts in sentences: what is wrong with each, and what that means for the cluster."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum, auto
 

@@ -1,7 +1,5 @@
 """Turns what is observed of a cluster into lines for a person. Only a change gives a line."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Callable, Sequence
 

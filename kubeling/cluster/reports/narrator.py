@@ -1,7 +1,5 @@
 """Observes a cluster, and prints to a terminal what `narration` makes of it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Sequence

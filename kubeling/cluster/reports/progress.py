@@ -1,18 +1,14 @@
 """Start-up progress: one line per step, with what it waits for and how long."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import AsyncIterator, Awaitable
 from contextlib import asynccontextmanager
-from typing import TypeVar
 
 from kcore.env import Env
 from kcore.escaping import raw
 from kcore.tasks import start_detached, stop
 
-T = TypeVar('T')
 REDRAW_S = 0.1
 
 
@@ -50,7 +46,7 @@ class Progress:
             await stop(ticker)
             self.say(f'{mark} {what}  {self._env.clock.monotonic() - began:.1f} s')
 
-    async def wait(self, what: str, condition: Awaitable[T], *, timeout_s: float) -> T:
+    async def wait[T](self, what: str, condition: Awaitable[T], *, timeout_s: float) -> T:
         """Show `what` until `condition` holds. Raises TimeoutError."""
         async with self.step(what), asyncio.timeout(timeout_s):
             return await condition

@@ -1,7 +1,5 @@
 """Finds out whether the built-in store refuses writes for lack of space, and says how to make room."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 Leaders are read from the store's members (Raft) and from the Leases in kube-system (controller manager, scheduler).
 """
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from collections.abc import Awaitable, Sequence
@@ -55,7 +53,7 @@ async def store_leader(layout: Layout, env: Env) -> str | None:
                 StoreClient([layout.address('store', n)], env, tls=tls, deadline_s=ASK_TIMEOUT_S) as client,
             ):
                 leader = (await client.status())['leader']
-        except (StoreError, TimeoutError, OSError):
+        except StoreError, TimeoutError, OSError:
             continue
         for number in range(1, layout.settings.stores + 1):
             if leader == layout.member(number):
@@ -71,7 +69,7 @@ async def lease_holder(layout: Layout, lease: str, env: Env) -> str | None:
             Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client,
         ):
             return holder_of(await client.get(LEASES, lease, LEASE_NAMESPACE)) or None
-    except (ClientError, TimeoutError):
+    except ClientError, TimeoutError:
         return None
 
 
@@ -83,7 +81,7 @@ async def capabilities(layout: Layout, env: Env) -> list[str]:
             Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client,
         ):
             return tables((await client.list(NODES, label_selector=REAL_NODES)).items)
-    except (ClientError, TimeoutError):
+    except ClientError, TimeoutError:
         return []
 
 

@@ -1,7 +1,5 @@
 """Wait until objects of the API are as wanted."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Checks the settings of scheduled backups, and reads their passphrase."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The paths in a configuration file. They are relative to that file, so they mean the same in every directory."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -1,19 +1,15 @@
 """How a field of `ClusterSettings` is declared: its option, its valid values, and where it applies."""
 
-from __future__ import annotations
-
 import enum
 import sys
 from collections.abc import Callable
 from dataclasses import KW_ONLY, dataclass, field, fields, replace
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate
 
 from kubeling.cluster.errors import ClusterError
 
 Value = bool | int | str | tuple[str, ...]
 """The types that a setting can have. All are written to JSON as they are."""
-T = TypeVar('T', bound=Value)
-P = ParamSpec('P')
 UNLIMITED = sys.maxsize
 """The end of a range that has no upper limit."""
 
@@ -113,7 +109,7 @@ class Setting:
         raise ValueError(f'{self.name} cannot be {stored!r}')
 
 
-def _as_field(declare: Callable[Concatenate[Value, P], Setting]) -> Callable[Concatenate[T, P], T]:
+def _as_field[T: Value, **P](declare: Callable[Concatenate[Value, P], Setting]) -> Callable[Concatenate[T, P], T]:
     def make(default: T, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return field(default=default, metadata={Setting: declare(default, *args, **kwargs)})
 

@@ -24,8 +24,6 @@ repeat every 3,200 ports: `claims.py` keeps two clusters with the same block fro
 With `--pod-network private`, pods and Services have other ranges, which exist only in the cluster's own namespaces.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 `declaration.Setting` explains the arguments of `setting`. A field's name is a key of stored files, so it must stay.
 """
 
-from __future__ import annotations
-
 import sys
 from dataclasses import dataclass
 from typing import Final, Literal

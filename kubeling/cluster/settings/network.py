@@ -1,13 +1,10 @@
 """Chooses a cluster's address ranges, and checks its network, published ports and mounts against the machine."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from kcore.contracts import nodemounts
 from kcore.contracts.private import (
@@ -39,7 +36,6 @@ from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE, ClusterSetting
 from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.cluster.settings.systems import IS_LINUX
 
-L = TypeVar('L', bound=Layout)
 NAMES = ('pod_network', 'pod_range', 'service_range')
 """The settings that `chosen` decides. All machines of a cluster have the same."""
 PRIVATE_RANGES = {
@@ -75,7 +71,7 @@ def obstacle(settings: ClusterSettings) -> str:
     return why_not_private(settings.sandbox, settings.machine_programs)
 
 
-def chosen(layout: L, given: Overrides) -> L:
+def chosen[L: Layout](layout: L, given: Overrides) -> L:
     """The layout of a new cluster with the network that the options ask for. Raises ClusterError."""
     has_ranges = 'pod_range' in given or 'service_range' in given
     if given.values.is_upstream or has_ranges:

@@ -1,18 +1,14 @@
 """A part of the settings: those that a command line, a file or a caller has given."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any, ParamSpec
+from typing import Any
 
 from kcore.features.choice import RequestedChoice
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.declaration import Setting
 from kubeling.cluster.settings.model import LOOPBACK, REMEMBERED, SETTINGS, UPSTREAM, ClusterSettings, StartSettings
-
-P = ParamSpec('P')
 
 
 @dataclass(frozen=True)
@@ -78,7 +74,7 @@ class Overrides:
         return RequestedChoice(given.get('kubernetes_version'), given.get('feature_gates'), given.get('runtime_config'))
 
 
-def _with_parameters_of(model: Callable[P, StartSettings]) -> Callable[P, Overrides]:
+def _with_parameters_of[**P](model: Callable[P, StartSettings]) -> Callable[P, Overrides]:
     def make(*args: P.args, **kwargs: P.kwargs) -> Overrides:
         model(*args, **kwargs)  # refuses an unknown name
         return Overrides(kwargs)

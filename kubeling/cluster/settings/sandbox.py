@@ -1,7 +1,5 @@
 """Checks a cluster's sandbox against the machine, before any node starts."""
 
-from __future__ import annotations
-
 import functools
 from typing import cast
 

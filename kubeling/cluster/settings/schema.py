@@ -1,7 +1,5 @@
 """The JSON Schema of kubeling.yaml, with which editors complete and check the file."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pydantic.json_schema import GenerateJsonSchema

@@ -3,8 +3,6 @@
 A missing key stands for `Setting.if_absent`, so a new setting needs no migration.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

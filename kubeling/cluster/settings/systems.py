@@ -1,7 +1,5 @@
 """What a cluster can have on a system other than Linux: a control plane, and nodes with simulated pods."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from dataclasses import replace

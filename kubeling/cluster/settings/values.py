@@ -3,8 +3,6 @@
 A parser raises ValueError with a phrase that follows the option's name. A check raises ClusterError with a sentence.
 """
 
-from __future__ import annotations
-
 import os
 import re
 

@@ -1,7 +1,5 @@
 """Decides in the supervisor when a backup is due, and starts the program `kubeling.cluster.archives.backup` for it."""
 
-from __future__ import annotations
-
 import math
 import os
 import subprocess

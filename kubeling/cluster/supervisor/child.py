@@ -1,7 +1,5 @@
 """Forks the supervisor, and turns the child into a component."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

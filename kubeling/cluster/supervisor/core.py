@@ -8,8 +8,6 @@ Each child leads a session of its own (a Ctrl-C at the terminal reaches the supe
 order) and is signalled by the kernel when the supervisor dies, so that `kill -9` leaves no orphan.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import selectors

@@ -3,8 +3,6 @@
 The supervisor is woken by a signal when a fault begins, and polls only while one is in force.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

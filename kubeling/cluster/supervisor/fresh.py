@@ -4,8 +4,6 @@ The system libraries of macOS may crash in a fork without exec, for example when
 Source: the manual of Python's `os.fork`.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import select

@@ -1,15 +1,11 @@
 """Runs components as tasks of one event loop: for `--single-process`, for envtest, and in a test's `Cluster`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from kcore import tasks
-
-T = TypeVar('T')
 
 
 class ComponentTask:
@@ -23,7 +19,7 @@ class ComponentTask:
         """The latest run; None before the first, and after a cancellation."""
         self._unfinished: list[asyncio.Task[object]] = []
 
-    def start(self, run: Callable[[], Awaitable[T]]) -> asyncio.Task[T]:
+    def start[T](self, run: Callable[[], Awaitable[T]]) -> asyncio.Task[T]:
         """Start a run. It begins once the earlier ones have released their ports and files."""
         earlier = [task for task in self._unfinished if not task.done()]
 

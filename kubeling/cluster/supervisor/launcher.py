@@ -3,8 +3,6 @@
 The supervisor starts upstream's programs with it, and so do the twin, the benchmarks and the chaos script.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """End the pods of a stopped node. Their shims outlive the agent on purpose."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterable, Iterator, Mapping
@@ -103,5 +101,5 @@ def _pods(node: Path, env: Env) -> Iterator[Pod]:
 def _checkpoint(directory: Path, env: Env) -> Checkpoint | None:
     try:
         return Checkpoint.from_json(env.disk.read(directory / CHECKPOINT_FILE))
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return None

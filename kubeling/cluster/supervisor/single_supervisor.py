@@ -1,7 +1,5 @@
 """The supervisor of `--single-process`. It has one child, `single_process`, which runs the components."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import pickle

@@ -1,7 +1,5 @@
 """The supervisor of `kctl cluster server`, which runs a third of a cluster in a terminal, with a narrator."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

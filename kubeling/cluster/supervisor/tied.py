@@ -4,8 +4,6 @@ Each byte of the input is a signal for the agent. At the end of the input the ag
 that dies leaves no process behind.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """What a supervisor asks of its data directory: the components to run, and whether the cluster can go on."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys
@@ -92,7 +90,7 @@ class LocalUpkeep(Upkeep):
             if self._fresh is None:  # with a single child, nothing else makes this process keep `cryptography`
                 read = local_plan(self._layout, self._env).fresh
                 self._fresh = in_a_fork(read) if self._layout.settings.single_process else read()
-        except (ClusterError, FileNotFoundError, ValueError, ImportError):  # `_renew` reports the last
+        except ClusterError, FileNotFoundError, ValueError, ImportError:  # `_renew` reports the last
             return False
         return self._fresh[0] <= self._env.clock.wall() < self._fresh[1]
 
@@ -110,7 +108,7 @@ class LocalUpkeep(Upkeep):
                 if now and component.number <= now.settings.stores
                 else component
             )
-        except (ClusterError, OSError):
+        except ClusterError, OSError:
             return component
 
     def look(self) -> str:

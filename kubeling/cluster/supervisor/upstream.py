@@ -3,8 +3,6 @@
 Our components report their readiness and rotate their logs themselves. For upstream's programs, this does both.
 """
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import os

@@ -3,8 +3,6 @@
 The flags are kubeadm's, except that the programs listen only on localhost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each image has its program in /usr/local/bin. Source: build/server-image in the repository of Kubernetes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import fcntl
 import os

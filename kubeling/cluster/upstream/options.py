@@ -1,7 +1,5 @@
 """Completes the settings of a cluster with upstream's control plane, and refuses those that it cannot have."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 from urllib.parse import parse_qsl, urlencode, urlsplit

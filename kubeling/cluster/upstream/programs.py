@@ -1,7 +1,5 @@
 """Finds upstream's programs on this machine, and tells their version."""
 
-from __future__ import annotations
-
 import functools
 import os
 import re

@@ -4,8 +4,6 @@ Chainsaw has all of JMESPath, and bindings that come from scripts. Any such expr
 Source: chainsaw's pkg/expressions/parse.go and pkg/mutate/parse.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Adds the certificates that an operator's pod expects from its installer, such as OLM or OpenShift's service CA."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Lists the ways to change one field of a sample: those that it has, and those that only its schema has."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Finds the objects that `helm install` leaves, by rendering a chart with the user's `helm` against a test cluster."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

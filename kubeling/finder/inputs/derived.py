@@ -1,7 +1,5 @@
 """The steps that can be derived from a sample. The first run finds out which of the changes have an effect."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import Any

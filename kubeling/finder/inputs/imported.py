@@ -3,8 +3,6 @@
 Their assertions and scripts are left out, because they usually need the real application.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Sorts a project's manifests into the operator's installation and its samples."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads a scenario: a file in our own format, or a kuttl or chainsaw test."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any

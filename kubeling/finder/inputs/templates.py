@@ -1,7 +1,5 @@
 """Tells the user which file a refused object came from, and whether that file is a template."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path

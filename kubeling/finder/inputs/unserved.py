@@ -3,8 +3,6 @@
 The pods of that workload are simulated, so the API server would get no answer from them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kcore.meta.objects import Obj, get_path, name_of

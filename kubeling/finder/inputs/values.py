@@ -1,7 +1,5 @@
 """Invents values for the fields of a sample, from their names, their schemas and their present values."""
 
-from __future__ import annotations
-
 import base64
 import re
 from typing import Any

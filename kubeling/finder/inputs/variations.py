@@ -1,7 +1,5 @@
 """Plans the variations of the samples. They need no fault, and each runs in forks of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import zip_longest

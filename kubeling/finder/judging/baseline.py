@@ -1,7 +1,5 @@
 """The undisturbed runs of the whole scenario, and the controls that each plan is compared with."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from itertools import pairwise
 

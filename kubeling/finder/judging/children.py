@@ -1,7 +1,5 @@
 """Compares the operator's children after a change of a sample with those of a sample that was created that way."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from itertools import takewhile

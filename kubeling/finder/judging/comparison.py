@@ -3,8 +3,6 @@
 `masks` has the reason for each rule by which a difference is no finding.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 This module applies the masks ASSIGNED and ORDER.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from typing import Any

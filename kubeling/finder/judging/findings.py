@@ -1,7 +1,5 @@
 """Groups alarms by their worst effect, and gathers the evidence for each group."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence

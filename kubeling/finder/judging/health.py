@@ -1,7 +1,5 @@
 """Reads from a status whether its operator reports trouble. Conditions have no declared polarity, so words decide."""
 
-from __future__ import annotations
-
 import re
 
 from kubeling.finder.judging.fields import SUPERSEDED, Fields

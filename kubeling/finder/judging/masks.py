@@ -4,8 +4,6 @@ Each could hide a bug, so each has a name and a reason. The manual and the repor
 tests/unit/kubeling/finder/test_masks.py has a bug for each that it must not hide.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 
 

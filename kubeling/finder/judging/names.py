@@ -1,7 +1,5 @@
 """Learns from undisturbed runs which parts of the objects' names are random."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections import Counter

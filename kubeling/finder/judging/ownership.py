@@ -1,7 +1,5 @@
 """Judges how an operator treats a stranger's object that has a child's name, and the loss of its own Secret."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kubeling.finder.judging import health

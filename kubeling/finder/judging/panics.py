@@ -1,7 +1,5 @@
 """Finds panics in an operator's output. Frameworks catch them and go on, so the process need not exit."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import PurePosixPath

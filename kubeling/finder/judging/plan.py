@@ -1,7 +1,5 @@
 """Plans the faults, in the order in which they are likely to find something new."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from enum import IntEnum

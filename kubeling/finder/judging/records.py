@@ -1,7 +1,5 @@
 """The record of a run: the objects before and after it, and what happened in between."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

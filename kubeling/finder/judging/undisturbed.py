@@ -1,7 +1,5 @@
 """Judges the undisturbed runs themselves. A comparison cannot see a bug that they have too."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import takewhile
 

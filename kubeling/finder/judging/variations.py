@@ -4,8 +4,6 @@ For a field, A is the sample and B the changed sample. "A, then B" must give the
 "A, B, A" those of A. Every other variation must only end without a problem.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

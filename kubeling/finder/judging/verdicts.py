@@ -1,7 +1,5 @@
 """Decides whether an operator was really tested."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Decides which unready pods an operator may be waiting for, and whether they block the search."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from kubeling.finder.judging.records import Key, Record, Stall, unready_in

@@ -1,7 +1,5 @@
 """The file of accepted findings. Each line has the id of a finding, and may have a reason after `#`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kclient.blocking.errors import CommandError

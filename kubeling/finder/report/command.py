@@ -1,7 +1,5 @@
 """The work of `kctl test-operator`: it runs a search or a replay, and reports the result."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The report as JUnit XML: a case for the search, one for each finding, and one for each trial without a finding."""
 
-from __future__ import annotations
-
 from xml.etree.ElementTree import Element, indent, tostring
 
 from kubeling.finder.report import text

@@ -1,7 +1,5 @@
 """Builds XML and HTML as trees, so that no text can become markup."""
 
-from __future__ import annotations
-
 from xml.etree.ElementTree import Element, SubElement
 
 from kubeling.finder.report.printable import printable

@@ -1,7 +1,5 @@
 """The files that a report is written to."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The report as one web page, which has no script and loads nothing."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from difflib import SequenceMatcher

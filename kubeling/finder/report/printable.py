@@ -1,7 +1,5 @@
 """Makes the text of operators and objects safe for terminals and XML."""
 
-from __future__ import annotations
-
 import re
 
 _COLOUR = re.compile(r'\x1b\[[0-9;]*m')

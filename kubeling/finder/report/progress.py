@@ -1,7 +1,5 @@
 """Shows a running search: in one changing line at a terminal, and in a few lines in a log."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from typing import TextIO

@@ -1,7 +1,5 @@
 """What all forms of the report say about a result."""
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """The report as plain text. The verdict comes last, where a terminal or a CI log ends."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterator, Sequence
 

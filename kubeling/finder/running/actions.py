@@ -1,7 +1,5 @@
 """Carries out the actions of a step, and checks its assertions."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from http import HTTPStatus

@@ -1,7 +1,5 @@
 """Finds claims that were deleted although they are still needed. This needs no second run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from kcore.meta.objects import Obj, controller_of, deleting, get_path, name_of, namespace_of, spec_of, uid_of

@@ -1,7 +1,5 @@
 """The test cluster of a search, and the installation of an operator's manifests in it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 import orjson

@@ -1,7 +1,5 @@
 """The first undisturbed run. It settles the scenario, and keeps the snapshots from which all other runs fork."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Finds work that the operator has left undone when the cluster is at rest. This needs no second run."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from http import HTTPStatus

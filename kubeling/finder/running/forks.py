@@ -1,7 +1,5 @@
 """The runs that fork from the first: the further undisturbed runs, and those with a plan."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 

@@ -1,7 +1,5 @@
 """Injects the fault of one run."""
 
-from __future__ import annotations
-
 from functools import partial
 from http import HTTPStatus
 

@@ -1,18 +1,15 @@
 """What ends a run early: a signal, or a limit of real time."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import threading
 from collections.abc import Coroutine, Iterator
 from contextlib import ExitStack, contextmanager
 from types import FrameType
-from typing import Any, TypeVar
+from typing import Any
 
 from kubeling.testing import run
 
-T = TypeVar('T')
 RUN_S = 1_200.0
 """The real time after which a run counts as hanging."""
 
@@ -21,7 +18,7 @@ class OutOfTime(Exception):
     """A run was ended because its real time was over."""
 
 
-def run_within(main: Coroutine[Any, Any, T], limit_s: float = RUN_S) -> T:
+def run_within[T](main: Coroutine[Any, Any, T], limit_s: float = RUN_S) -> T:
     """Run a coroutine in virtual time, which stands still while an operator hangs. Raises OutOfTime."""
 
     async def limited() -> T:

@@ -1,7 +1,5 @@
 """Follows the objects of a cluster through its writes, and turns those into a record's events."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import replace
 from typing import Literal

@@ -1,7 +1,5 @@
 """An operator in a cluster: starts and restarts it, performs the steps, and waits until they have settled."""
 
-from __future__ import annotations
-
 import math
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping

@@ -1,7 +1,5 @@
 """Records a run, and notices when the operator is quiet and when it loops."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections import Counter, deque

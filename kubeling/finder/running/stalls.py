@@ -1,7 +1,5 @@
 """Says why pods are not ready when the cluster is at rest, and what the user can do about it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from kclient.errors import NotFound

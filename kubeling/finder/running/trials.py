@@ -1,7 +1,5 @@
 """One trial: a run with a fault and, if it differs, runs without the fault and a second one with it."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass, field, replace
 

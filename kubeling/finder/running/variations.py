@@ -1,7 +1,5 @@
 """Runs a variation in forks of the cluster, and runs it again to confirm an alarm."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Forked processes that work off jobs. They inherit the snapshots, which cannot be sent."""
 
-from __future__ import annotations
-
 import gc
 import multiprocessing
 import os
@@ -13,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from multiprocessing.connection import Connection, wait
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 import psutil
 
@@ -23,8 +21,6 @@ from kubeling.cluster.directory.processes import wait_for_exit
 from kubeling.cluster.forks import die_with_parent
 from kubeling.finder.running.limits import RUN_S
 
-J = TypeVar('J')
-R = TypeVar('R')
 WAKE_S = 0.5
 END_S = 5.0
 
@@ -40,7 +36,7 @@ def cores() -> int:
     return len(os.sched_getaffinity(0)) if hasattr(os, 'sched_getaffinity') else os.cpu_count() or 1
 
 
-class Workers(Generic[J, R]):
+class Workers[J, R]:
     """A pool whose processes, with their children and files, end with the block."""
 
     def __init__(self, work: Callable[[J], R], size: int) -> None:
@@ -81,7 +77,7 @@ class Workers(Generic[J, R]):
             if pipe in ready:
                 try:
                     result = pipe.recv()
-                except (EOFError, OSError):
+                except EOFError, OSError:
                     result = Failure('the process of the run was killed')
             elif self._clock.monotonic() < began_s + RUN_S:
                 continue

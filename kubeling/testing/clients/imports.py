@@ -1,7 +1,5 @@
 """Which of the loaded modules another one imports. Python keeps no record of that, so it is read from the source."""
 
-from __future__ import annotations
-
 import ast
 import importlib.util
 import linecache

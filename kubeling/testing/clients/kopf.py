@@ -4,8 +4,6 @@
 When it is cancelled, it schedules a SIGKILL. Source: kopf/_core/reactor/running.py of kopf 1.45.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import inspect
@@ -77,7 +75,7 @@ def _has(name: str) -> bool:
     """Whether the installed kopf has this `module:attribute`."""
     try:
         pkgutil.resolve_name(name)
-    except (AttributeError, ImportError):
+    except AttributeError, ImportError:
         return False
     return True
 

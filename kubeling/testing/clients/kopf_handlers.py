@@ -5,8 +5,6 @@ modules that stay imported, and each run gets a registry of its own with those t
 Source: kopf/_cogs/helpers/loaders.py of kopf 1.45.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib.util
 import inspect

@@ -3,8 +3,6 @@
 `kr8s.api()` returns any client that it made earlier, also one of another cluster. Source: kr8s/asyncio/_api.py.
 """
 
-from __future__ import annotations
-
 import importlib
 import sys
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The client `kubernetes` copies KUBECONFIG into a constant when it is imported. Source: config/kube_config.py.
 """
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import os

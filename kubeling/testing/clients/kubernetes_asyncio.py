@@ -3,8 +3,6 @@
 `kubernetes_asyncio` copies KUBECONFIG into a constant as `kubernetes` does. Source: config/kube_config.py.
 """
 
-from __future__ import annotations
-
 from contextlib import AbstractContextManager
 
 from kubeling.testing.clients.kubernetes import loads_by_default, redirected

@@ -1,7 +1,5 @@
 """The releases of a client library that its adaptation was tested with."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -3,8 +3,6 @@
 In a pod, as in many CI systems, lightkube prefers the pod's account to KUBECONFIG. Source: config/kubeconfig.py.
 """
 
-from __future__ import annotations
-
 import inspect
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Points the clients of this process and of its children at a test cluster, and away from the user's own."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tries whether an untested release of a client library follows the fixture from one cluster to the next."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -4,8 +4,6 @@ The cluster's authority signs all of them, whichever issuer they name.
 Source: cert-manager.io/docs/usage/certificate and cert-manager.io/docs/concepts/ca-injector.
 """
 
-from __future__ import annotations
-
 import base64
 import copy
 from collections.abc import AsyncIterator, Iterator

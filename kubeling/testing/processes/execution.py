@@ -1,7 +1,5 @@
 """One start of a command: its monitor's process, the monitor's reports, and the command's output."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

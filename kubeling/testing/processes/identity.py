@@ -1,7 +1,5 @@
 """The variables and files that a command gets from a container of a simulated pod."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Runs a `Process` during a block: finds its pod, and leads that pod's Services to it."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager

@@ -1,7 +1,5 @@
 """The name server of a command that runs as a pod. It knows no name, and notes those that it is asked for."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Keeps a command and the cluster's clock together: time passes only while all threads of the command sleep."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal
@@ -47,7 +45,7 @@ class Threads:
         self.remove(tid)
         try:
             self._stats[tid] = os.open(f'/proc/{pid}/task/{tid}/stat', os.O_RDONLY)
-        except (FileNotFoundError, ProcessLookupError):  # it has ended already
+        except FileNotFoundError, ProcessLookupError:  # it has ended already
             return
         self.processes[tid] = pid
         self._has_forked |= len(set(self.processes.values())) > _FIRST_PROCESSES
@@ -82,7 +80,7 @@ class Threads:
         """
         try:
             return host.read_file(f'/proc/{self.processes[tid]}/task/{tid}/syscall').startswith(b'running')
-        except (PermissionError, FileNotFoundError):  # the kernel does not show it, or the next look finds the end
+        except PermissionError, FileNotFoundError:  # the kernel does not show it, or the next look finds the end
             return False
 
     def _stays_suspended(self, tid: int) -> bool:

@@ -1,18 +1,14 @@
 """A list that keeps only the newest of what a process has produced."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
-from typing import TypeVar
 
-T = TypeVar('T')
 ENTRIES_MAX = 200_000
 BYTES_MAX = 64 << 20
 """The most memory that the texts of the entries take."""
 
 
-class Tail(list[T]):
+class Tail[T](list[T]):
     """A list that drops its older half when it reaches ENTRIES_MAX or BYTES_MAX."""
 
     def __init__(self, text_of: Callable[[T], str]) -> None:

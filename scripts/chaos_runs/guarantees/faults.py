@@ -1,7 +1,5 @@
 """The faults of single processes. Random moments seldom hit a short window, so most kills are also aimed at one."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

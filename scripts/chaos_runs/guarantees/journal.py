@@ -8,8 +8,6 @@ in which they were written, so no clock is needed:
 - A container with `restartPolicy: Never` appends one line as it begins. A second run shows as a second line.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from pathlib import Path

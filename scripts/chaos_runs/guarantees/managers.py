@@ -6,8 +6,6 @@ was decided between that time and its arrival, which the audit log has. The writ
 the two. All these times come from the clock of one machine.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

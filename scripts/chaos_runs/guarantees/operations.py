@@ -1,7 +1,5 @@
 """The API's guarantees: writes and deletions hold at every server, and a watch has each change once and in order."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -4,8 +4,6 @@ A request that has failed may still be carried out much later, by a server that 
 deletion here is conditional, and a late one changes nothing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 from collections.abc import Callable

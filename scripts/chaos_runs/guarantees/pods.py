@@ -1,7 +1,5 @@
 """The pods that write the journal: those of a StatefulSet, and single ones with `restartPolicy: Never`."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

@@ -4,8 +4,6 @@ Their ids are those of the machine's PID namespace. A signal goes through the pr
 /proc, so it cannot reach a process outside the machine, nor a later one with the same id.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """A round: all the work runs while one fault strikes, then it ends, and the checkers judge it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """Reads a file to which other processes append."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 

@@ -1,7 +1,5 @@
 """What the checkers have had to check, and what they have found."""
 
-from __future__ import annotations
-
 CHECKED = (
     'writes checked',
     'watch events checked',

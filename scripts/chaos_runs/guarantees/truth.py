@@ -1,7 +1,5 @@
 """What has happened during a round, read from the store itself and not through an API server."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator
 from urllib.parse import urlencode

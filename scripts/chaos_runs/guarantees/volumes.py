@@ -4,8 +4,6 @@ All claims have the same name, and a finalizer with which this module decides wh
 stay until this module lets the claim go under the policy `Delete`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable

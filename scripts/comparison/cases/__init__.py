@@ -4,8 +4,6 @@ A function gets a `Session` and runs once for each side. Every request that it s
 What it creates is deleted afterwards. Modules whose names begin with `_` hold shared helpers.
 """
 
-from __future__ import annotations
-
 import importlib
 import inspect
 import pkgutil

@@ -1,7 +1,5 @@
 """Short forms of schemas, definitions and their objects."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj

@@ -1,7 +1,5 @@
 """Small valid objects for the cases about the generic verbs."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj

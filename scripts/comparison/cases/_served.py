@@ -1,7 +1,5 @@
 """One valid object of each kind that a side serves, with its subresources."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The admission plugins that are on by default."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj

@@ -1,7 +1,5 @@
 """Server-side apply and managedFields: merging, conflicts, pruning, and managers across versions."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from itertools import product

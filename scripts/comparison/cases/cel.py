@@ -1,7 +1,5 @@
 """CEL: which expressions rules and policies may have, and what they yield."""
 
-from __future__ import annotations
-
 from scripts.comparison.cases._definitions import INT, PRESERVE, RULES, STR, array, definition, fields, instance, ruled
 from scripts.comparison.session import Session
 

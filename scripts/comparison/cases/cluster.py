@@ -1,7 +1,5 @@
 """Rules of Nodes, volumes, Secrets and certificate requests that a change of one field does not reach."""
 
-from __future__ import annotations
-
 import base64
 import json
 from typing import Any

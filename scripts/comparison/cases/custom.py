@@ -1,7 +1,5 @@
 """Definitions and their objects: structure, pruning, defaults, formats, ratcheting, subresources and names."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj

@@ -1,7 +1,5 @@
 """Bodies that are spelled in unusual ways: JSON, YAML and protobuf on their way into Go's types."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

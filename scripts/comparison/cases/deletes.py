@@ -1,7 +1,5 @@
 """DELETE: options, preconditions, finalizers, grace periods and collections."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj

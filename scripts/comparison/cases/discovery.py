@@ -1,7 +1,5 @@
 """Discovery of the groups that both sides serve."""
 
-from __future__ import annotations
-
 from kapi.server.discovery import GROUP_PRIORITY
 from scripts.comparison.cases._objects import GROUP, things
 from scripts.comparison.session import Session

@@ -1,7 +1,5 @@
 """Error bodies of the generic verbs: paths, methods, options and metadata."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj

@@ -1,7 +1,5 @@
 """The IP families of Services. The cases fit any `--service-cidr`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import product
 from typing import Any

@@ -1,7 +1,5 @@
 """Lists and watches: options, selectors and pages."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from scripts.comparison.cases._objects import config_map, deployment, named, pod, thing, things

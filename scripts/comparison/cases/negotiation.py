@@ -1,7 +1,5 @@
 """The Accept header: which form is chosen, and what gets 406. The twin reads only JSON, so each case ends in that."""
 
-from __future__ import annotations
-
 from scripts.comparison.cases._objects import config_map
 from scripts.comparison.session import Session
 

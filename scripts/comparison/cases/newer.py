@@ -1,7 +1,5 @@
 """What pods, Jobs and claims have gained since 1.33, where a rule needs more than one changed field."""
 
-from __future__ import annotations
-
 from itertools import product
 
 from kcore.meta.objects import Obj

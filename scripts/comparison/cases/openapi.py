@@ -1,7 +1,5 @@
 """The OpenAPI documents, compared for each path and schema that both sides have. Descriptions are our own."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """JSON patch, merge patch and strategic merge patch."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Validating admission policies and match conditions: what is accepted, and what a bound policy does."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj

@@ -1,7 +1,5 @@
 """Tables and bare metadata in both versions of meta.k8s.io: of objects, lists, subresources and watches."""
 
-from __future__ import annotations
-
 from scripts.comparison.cases._objects import config_map, deployment, named, pod, thing, things
 from scripts.comparison.cases._served import each_kind, given_and_settled
 from scripts.comparison.session import Session

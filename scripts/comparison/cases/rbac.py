@@ -1,7 +1,5 @@
 """RBAC: the default roles, access reviews, and the words of a refusal."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj

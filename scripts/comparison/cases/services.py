@@ -1,7 +1,5 @@
 """Services: what the server allocates, keeps and releases."""
 
-from __future__ import annotations
-
 from itertools import permutations
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Subresources: status, scale, binding, eviction and token."""
 
-from __future__ import annotations
-
 from kcore.meta.objects import Obj
 from scripts.comparison.cases._objects import CONTAINER, LABELS, config_map, deployment, named, pod, thing, things
 from scripts.comparison.cases._served import each_kind

@@ -1,7 +1,5 @@
 """Pods, workloads and autoscalers: rules that need more than one changed field."""
 
-from __future__ import annotations
-
 from itertools import combinations
 from typing import Any
 

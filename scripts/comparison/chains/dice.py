@@ -1,7 +1,5 @@
 """The seeded random choices from which the twins draw their cases."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """What a server did in a case, and the file that keeps the real server's outcomes so that they can be replayed."""
 
-from __future__ import annotations
-
 import json
 import lzma
 from collections.abc import Iterable

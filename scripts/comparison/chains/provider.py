@@ -1,7 +1,5 @@
 """One TLS server on loopback that plays all webhooks, aggregated servers and identity providers of an API server."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import ssl

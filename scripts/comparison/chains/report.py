@@ -1,7 +1,5 @@
 """The report on the chains: the cases that only we allow, the other differences by their cause, and the shares."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence

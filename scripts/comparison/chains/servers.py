@@ -7,8 +7,6 @@ with program.server() as server:
     seen = {'reviews': server.provider.take(), 'audit': server.audit_event('first')}
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import sys

@@ -1,7 +1,5 @@
 """A suite of generated cases for the chains, with the command line that their modes of the twin share."""
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Compares the two outcomes of a case, and looks up each difference among those that the manual lists."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
@@ -43,7 +41,7 @@ class Listed:
 
     def explains(self, difference: Difference, given: str) -> bool:
         texts = difference.there, difference.here, given
-        return not self.equalised and all(map(re.search, (self.there, self.here, self.given), texts))
+        return not self.equalised and all(map(re.search, (self.there, self.here, self.given), texts, strict=False))
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,5 @@
 """The recorded runs of the real control plane, so that ours can be compared without it."""
 
-from __future__ import annotations
-
 import json
 import lzma
 from dataclasses import asdict, dataclass, field

@@ -1,7 +1,5 @@
 """`scripts/twin controllers`: compares our controllers with the real ones, or their recorded answers, on many cases."""
 
-from __future__ import annotations
-
 import argparse
 import textwrap
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Makes a case from a seed. The seeds take turns among the families, and `None` stands for an absent field."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import count, islice
 from random import Random

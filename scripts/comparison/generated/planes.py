@@ -1,7 +1,5 @@
 """Starts a control plane and plays cases on it: the real one as processes, and ours on virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import tempfile
 from collections.abc import Sequence

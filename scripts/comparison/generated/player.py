@@ -4,8 +4,6 @@ All cases make one step together, and are described once none of them changes an
 only by a step, so a rollout stands still at each of its stages.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """The steps of a case. They are plain data, which `player.py` carries out."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import dataclass
 from typing import Any

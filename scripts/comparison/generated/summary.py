@@ -3,8 +3,6 @@
 Controllers choose at random among equal pods and nodes. So a line has no generated name and no name of a node.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Finds the step at which our run of a case leaves the real ones. Later steps start from different states."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Written cases, for states that few seeds reach."""
 
-from __future__ import annotations
-
 from kcore.meta.objects import Obj
 from scripts.comparison.generated import steps as s
 from scripts.comparison.generated.steps import ADVANCE, Case, Step, create, edit

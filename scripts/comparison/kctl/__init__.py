@@ -1,7 +1,5 @@
 """Compares `kctl` with the kubectl of the PATH."""
 
-from __future__ import annotations
-
 import shutil
 
 from scripts.lab.genuine import require_real_program

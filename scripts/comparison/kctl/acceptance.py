@@ -4,8 +4,6 @@ Each line runs against a server that forbids everything but discovery, so that i
 `kctl` accepts a line if it succeeds, or gets as far as that refusal. kubectl is asked about the other lines.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """Applies generated pairs of manifests with kubectl and with `kctl`, and compares the output and the objects."""
 
-from __future__ import annotations
-
 import io
 import itertools
 import json

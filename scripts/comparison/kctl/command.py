@@ -1,7 +1,5 @@
 """`scripts/twin kctl`: gives the same command lines to kubectl and to `kctl`, on one server."""
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 import textwrap

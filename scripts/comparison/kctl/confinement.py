@@ -1,7 +1,5 @@
 """Rewrites a stranger's command line, so that it names only files of our folder and our own server."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A difference between kubectl and `kctl`, and the row of the manual that admits it."""
 
-from __future__ import annotations
-
 import difflib
 import json
 import re

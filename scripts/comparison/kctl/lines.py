@@ -1,7 +1,5 @@
 """Compares what kubectl and `kctl` do with the rows of table.txt, and with generated command lines."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Sequence
@@ -74,7 +72,7 @@ def _of_generated(stage: Stage, row: Row) -> Difference | None:
     collections = {found[0] for path in writes if (found := _COLLECTION.match(path))}
 
     def result(side: Outcome) -> dict[str, Any]:
-        parsed = {'code': side.code, 'out': [*map(_parsed_output, row.steps, side.out)]}
+        parsed = {'code': side.code, 'out': [*map(_parsed_output, row.steps, side.out, strict=False)]}
         if not (theirs.written or ours.written):
             return parsed
         namespace = side.written or stage.ours.untouched(row.state)

@@ -3,8 +3,6 @@
 shlex does not serve, because it knows neither `$(...)` nor here-documents, and most lines of a script are inside those.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

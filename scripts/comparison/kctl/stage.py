@@ -1,7 +1,5 @@
 """One cluster, on which kubectl and `kctl` run the same command lines, each in a namespace of its own."""
 
-from __future__ import annotations
-
 import os
 import queue
 import tempfile

@@ -3,8 +3,6 @@
 So a verb or a flag is varied as soon as the table has a row for it.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 import shlex

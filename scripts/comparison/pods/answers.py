@@ -1,7 +1,5 @@
 """The recorded observations of a real cluster, so that ours can be compared without it."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from dataclasses import asdict, dataclass, field

@@ -1,7 +1,5 @@
 """`scripts/twin pods`: compares our pods with those of a real cluster, or with its recorded answers."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import sys

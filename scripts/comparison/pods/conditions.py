@@ -1,7 +1,5 @@
 """The conditions for which the steps of a scenario wait."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 

@@ -1,7 +1,5 @@
 """The client's side of exec, attach and port-forward, over each protocol that Kubernetes serves."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 from abc import ABC, abstractmethod

@@ -1,7 +1,5 @@
 """Pods from seeds: volumes, mounts, users, probes, hooks and restart policies, deleted at some stage of their life."""
 
-from __future__ import annotations
-
 from random import Random
 
 from kcore.meta.objects import Obj

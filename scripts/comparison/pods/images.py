@@ -1,7 +1,5 @@
 """The images of the scenarios, which are made from the machine's static busybox, and their way to the nodes."""
 
-from __future__ import annotations
-
 import platform
 import shutil
 import subprocess

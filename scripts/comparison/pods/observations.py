@@ -4,8 +4,6 @@ An observation's key is `KIND: TITLE`. The namespace, the registry and the pod's
 the repetitions and order of Events, and the wording of the node's own messages are not compared.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import re

@@ -3,8 +3,6 @@
 A fault is found if its scenario, which agrees with the recorded answers without it, then has an unknown difference.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 import tempfile

@@ -1,7 +1,5 @@
 """Plays one scenario in a namespace of its own, and writes down what a client sees."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -138,7 +136,7 @@ class Play:
     async def step_forward(self, port: int) -> None:
         try:
             channels = await self._stream('portforward', [('ports', str(port))], b'GET / HTTP/1.0\r\n\r\n')
-        except (UpgradeRefused, TimeoutError):
+        except UpgradeRefused, TimeoutError:
             outcome = 'refused'
         else:
             answer, error = (channels[number][2:] for number in (0, 1))  # each channel begins with the port

@@ -1,7 +1,5 @@
 """Prints the differences, false greens first, and the table of results."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 

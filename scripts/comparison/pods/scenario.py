@@ -1,7 +1,5 @@
 """Scenarios: a pod, the objects beside it, and the steps of a client. `scenarios/README.md` describes their form."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Iterator

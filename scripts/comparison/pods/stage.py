@@ -1,7 +1,5 @@
 """Plays many scenarios at once on one node of a cluster, and starts our clusters for that."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

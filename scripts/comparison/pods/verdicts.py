@@ -1,7 +1,5 @@
 """Judges our observations against those of real runs: what differs, what is a false green, and what is known."""
 
-from __future__ import annotations
-
 import functools
 import math
 import re

@@ -1,7 +1,5 @@
 """Clients of a pod's streams that leave early, read late, or ask for only some streams."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """The recorded times of a real cluster, so that ours can be compared without it."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from pathlib import Path

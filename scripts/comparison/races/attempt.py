@@ -1,7 +1,5 @@
 """What a race is, and what one attempt at it may use."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable

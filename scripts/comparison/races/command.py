@@ -1,7 +1,5 @@
 """Run scripts that forget to wait, and compare how often they pass here and on a real Kubernetes."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -1,7 +1,5 @@
 """Races with the timers of the controllers and the API server."""
 
-from __future__ import annotations
-
 import asyncio
 import operator
 

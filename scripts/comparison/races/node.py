@@ -1,7 +1,5 @@
 """Races with the timers of the kubelet and kube-proxy."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """What scenarios left on the real control plane, so that the tests can compare ours without it."""
 
-from __future__ import annotations
-
 import json
 import lzma
 from dataclasses import asdict, dataclass, field

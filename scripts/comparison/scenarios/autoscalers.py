@@ -1,7 +1,5 @@
 """Autoscalers. Their metrics come from `metrics.py`, where a metric's name is its value."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj

@@ -1,7 +1,5 @@
 """Saves a scenario's objects and creates them again, as a backup tool such as Velero does."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from kcore.meta.objects import Obj, name_of

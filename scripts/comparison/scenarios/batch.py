@@ -1,7 +1,5 @@
 """Jobs and CronJobs."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

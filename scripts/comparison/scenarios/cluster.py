@@ -1,7 +1,5 @@
 """Garbage collection, namespaces, quota, accounts, roles, certificates and the lifecycle of nodes."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

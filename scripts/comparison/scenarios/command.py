@@ -1,7 +1,5 @@
 """`scripts/twin scenarios`: plays the scenarios on the real control plane and on ours, and reports what differs."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -1,7 +1,5 @@
 """Deployments, ReplicaSets, ReplicationControllers and disruption budgets."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

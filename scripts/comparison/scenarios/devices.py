@@ -4,8 +4,6 @@ The scheduler of 1.34 tries pools and slices in a random order, so only one of t
 all devices fails on a node with any driver's incomplete pool, so it is kept to the first node.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.devices import CLAIM_FINALIZER

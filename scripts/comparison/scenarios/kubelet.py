@@ -10,8 +10,6 @@ A pod's image says what becomes of it:
 | any other | runs and is ready |
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

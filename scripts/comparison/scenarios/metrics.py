@@ -1,7 +1,5 @@
 """A server of custom and external metrics, for autoscalers. A metric's name is its value; any other is missing."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from collections.abc import AsyncIterator, Sequence

@@ -1,7 +1,5 @@
 """Endpoints, EndpointSlices and their mirroring."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj, name_of

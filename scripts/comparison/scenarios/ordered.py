@@ -1,7 +1,5 @@
 """StatefulSets and DaemonSets."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import name_of, uid_of

@@ -1,7 +1,5 @@
 """Dependents that have lost their owner, and the owners that then meet them."""
 
-from __future__ import annotations
-
 from kcore.meta.objects import Obj, labels_of
 from scripts.comparison.scenarios import deployments, network, ordered, storage
 from scripts.comparison.scenarios.backups import orphan, target_of

@@ -1,7 +1,5 @@
 """What a scenario can do: write objects, wait for conditions, and have the result looked at."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass

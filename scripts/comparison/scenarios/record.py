@@ -5,8 +5,6 @@ lists that upstream builds from maps. `null` is read as absent. managedFields an
 compared.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping

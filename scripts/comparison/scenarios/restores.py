@@ -1,7 +1,5 @@
 """Objects that are restored from a backup: with new uids, and without their owners or with those of the past."""
 
-from __future__ import annotations
-
 import base64
 
 from kclient.confirm import read

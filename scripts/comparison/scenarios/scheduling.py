@@ -1,7 +1,5 @@
 """The scheduler. Each pod has exactly one best node, or none."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj, get_path

@@ -1,7 +1,5 @@
 """Plays scenarios on several control planes at once, and records each of them at every `look`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Sequence

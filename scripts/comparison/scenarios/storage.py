@@ -1,7 +1,5 @@
 """Binding, protection and attachment of volumes."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj, name_of

@@ -1,7 +1,5 @@
 """The files, classes, functions and constants that the pages name exist."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

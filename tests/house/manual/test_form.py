@@ -1,7 +1,5 @@
 """The manual names no commits, and the change log keeps its form."""
 
-from __future__ import annotations
-
 import re
 
 from tests.support.manual.pages import DOCS, PAGES, name

@@ -1,7 +1,5 @@
 """What the manual refers to exists: pages, headings, files, messages, settings and figures."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Smoke tests of every benchmark, so that none rots. CI imports them all, and runs `watch`."""
 
-from __future__ import annotations
-
 import importlib
 import json
 import os

@@ -1,7 +1,5 @@
 """`bench instructions`: its rows without Valgrind, and its way of counting on a small program."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

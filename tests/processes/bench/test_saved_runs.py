@@ -1,7 +1,5 @@
 """`bench compare` and `bench plot`."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

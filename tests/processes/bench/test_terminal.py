@@ -1,7 +1,5 @@
 """What a person sees of a benchmark, and what `watch` does to a store that the user runs."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

@@ -1,7 +1,5 @@
 """Scheduled backups of real clusters, and their restore on a fresh machine (docs/operate/backup.md)."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

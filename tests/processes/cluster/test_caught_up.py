@@ -1,7 +1,5 @@
 """`kctl caught-up` on real processes: two API servers, a standby manager, and ingress proxies that start on demand."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from http.client import HTTPConnection
 

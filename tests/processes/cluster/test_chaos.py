@@ -1,7 +1,5 @@
 """`kctl chaos` and the faults of `local_cluster`, on real processes."""
 
-from __future__ import annotations
-
 import re
 import signal
 import sys

@@ -1,7 +1,5 @@
 """`kctl cluster run`: what the command gets, what its caller gets, and that nothing is left."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """`--component-pods`: the components appear in kube-system as mirror pods."""
 
-from __future__ import annotations
-
 from scripts.lab.waiting import until_sync
 
 

@@ -1,7 +1,5 @@
 """A new cluster has private addresses wherever the machine allows them."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The commands of docs/run/devices.md, typed in turn."""
 
-from __future__ import annotations
-
 from tests.support.manual.session import configure, typed
 from tests.support.manual.shell import replay
 from tests.support.paths import ROOT

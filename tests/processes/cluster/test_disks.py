@@ -3,8 +3,6 @@
 A test is one cell of that table, and leaves its cluster whole for the next. `-k` runs any of them alone.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import shutil

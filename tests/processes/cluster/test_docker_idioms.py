@@ -1,7 +1,5 @@
 """A set-up script with the usual calls of `docker` and `kind`, on a real cluster."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

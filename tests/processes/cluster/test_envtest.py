@@ -3,8 +3,6 @@
 Source: controller-runtime, pkg/internal/testing/{controlplane,process}.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

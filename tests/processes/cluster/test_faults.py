@@ -1,7 +1,5 @@
 """kill -9 of each part in turn: the rest goes on, and what was killed comes back and fits in."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The commands of the tutorial on charts, and the first ones of the pages on networking, typed in turn."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The fixture `kubeling`, used in a test outside this project."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

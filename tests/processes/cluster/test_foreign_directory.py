@@ -1,7 +1,5 @@
 """No command uses a data directory of the working directory that the user has not started."""
 
-from __future__ import annotations
-
 import json
 import shutil
 

@@ -1,7 +1,5 @@
 """`kctl image` on a cluster of two nodes that share a store, with a mirror on loopback."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import subprocess

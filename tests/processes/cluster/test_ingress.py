@@ -1,7 +1,5 @@
 """The ingress on real processes without root: it starts on demand, pods reach it, and it recovers from kill -9."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

@@ -1,7 +1,5 @@
 """A cluster that an installed Kubeling has started keeps working when that installation is replaced or deleted."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import sys

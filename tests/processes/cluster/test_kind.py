@@ -1,7 +1,5 @@
 """The commands of docs/test/from-kind.md, typed as the page shows them."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

@@ -1,7 +1,5 @@
 """What the set-up scripts of projects do with a new cluster of kind."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The experiments of docs/develop/learn.md, typed as the page shows them, on one cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """How a cluster ends: in order, early, with its owner, or with its directory. It must leave nothing behind."""
 
-from __future__ import annotations
-
 import fcntl
 import json
 import shutil

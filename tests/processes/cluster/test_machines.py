@@ -1,7 +1,5 @@
 """docs/operate/machines.md, command by command, on five simulated machines; a released directory; failed joins."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json
@@ -114,7 +112,7 @@ class Session(LabCluster):
         """Name → node of the pods that serve; none during a failover."""
         try:
             pods = self.call(server, 'GET', PODS, labelSelector=f'app={app}')['items']
-        except (Refused, Unreachable):
+        except Refused, Unreachable:
             return {}
         return {name_of(p): p['spec']['nodeName'] for p in pods if is_pod_ready(p) and not deleting(p)}
 

@@ -1,7 +1,5 @@
 """Clones, moves, joining again, a restore beside a surviving agent, and a new disk, on simulated machines."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The registry and `kctl cluster save` in a cluster of two machines."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from functools import partial

@@ -4,8 +4,6 @@ Grafana's requests are not recordings. They are transcribed from the source of g
 7eefb67: pkg/loki/api.go, pkg/loki/healthcheck.go, src/datasource.ts and src/LanguageProvider.ts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """docs/run/own-code.md, typed as the page shows it, and the cluster's registry on real processes."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """The package, as `pip install` gives it: built, installed without the checkout, and used for a cluster."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """Clusters of earlier releases under this one, with real processes."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A damaged store member is replaced by one command, and nothing is lost."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable

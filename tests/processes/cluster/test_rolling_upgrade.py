@@ -1,7 +1,5 @@
 """Three servers and an agent of the last release move to this one, one machine after the other, while they are used."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """docs/test/saved-clusters.md on real processes: a user with one id saves a cluster whose pod keeps writing."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

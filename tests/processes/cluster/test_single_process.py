@@ -1,7 +1,5 @@
 """`--single-process` with real components and containers."""
 
-from __future__ import annotations
-
 import json
 
 import psutil

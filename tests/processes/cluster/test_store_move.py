@@ -1,7 +1,5 @@
 """A running cluster starts on etcd, and moves to the built-in store and on to another etcd while a client writes."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import itertools

@@ -5,8 +5,6 @@ This measures twenty tries, each on a new cluster, and prints their seconds:
     KUBELING_TEST_CLOSINGS=20 python -m pytest -s -k any_terminal THIS_FILE
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
@@ -298,7 +296,7 @@ async def test_a_quota_is_exact_while_the_stores_leader_dies_and_no_secret_is_st
                     return True
                 except Forbidden:
                     return False
-                except (Unavailable, Timeout, ServerFailed, Conflict):
+                except Unavailable, Timeout, ServerFailed, Conflict:
                     await asyncio.sleep(0.05)
                 else:
                     return True

@@ -1,7 +1,5 @@
 """`up` prints the exception of an API server that fails at every request, and does not wait for its timeout."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

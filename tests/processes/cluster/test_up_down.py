@@ -1,7 +1,5 @@
 """The newcomer's commands: up, up again, down, and the obvious mistakes."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

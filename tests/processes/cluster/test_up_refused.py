@@ -1,7 +1,5 @@
 """Neither admission nor a full store can lock the owner out of a restarted cluster."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """`--control-plane upstream` with the real programs. The tests share one cluster, because its start is expensive."""
 
-from __future__ import annotations
-
 import base64
 import json
 import socket
@@ -171,7 +169,7 @@ def test_the_metrics_socket_answers_only_the_front_proxy(upstream, monkeypatch):
                 connection.connect('metrics.sock')
                 connection.sendall(b'GET /apis/metrics.k8s.io/v1beta1 HTTP/1.0\r\n\r\n')
                 return connection.recv(100)
-            except (ssl.SSLError, ConnectionError):
+            except ssl.SSLError, ConnectionError:
                 return b''
 
     monkeypatch.chdir(upstream.data / 'run' / 'bridge')

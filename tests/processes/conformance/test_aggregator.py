@@ -1,7 +1,5 @@
 """An extension API server, as upstream has a sample one: behind a Service, over mutual TLS, with its own storage."""
 
-from __future__ import annotations
-
 import base64
 import ssl
 import uuid

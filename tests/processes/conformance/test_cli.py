@@ -1,7 +1,5 @@
 """Upstream's conformance tests of kubectl that need no pods: real kubectl on the API server in this process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -1,8 +1,6 @@
 """Upstream's conformance tests of kubectl with running pods, on a cluster of real processes."""
 # ruff: noqa: E501 — names of upstream's tests are kept whole, so that they can be searched for
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from datetime import datetime

@@ -1,8 +1,6 @@
 """Upstream's conformance tests that need a running pod's isolation, its network or its account, on real processes."""
 # ruff: noqa: E501 — names of upstream's tests are kept whole, so that they can be searched for
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

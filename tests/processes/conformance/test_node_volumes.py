@@ -5,8 +5,6 @@ run at once when the first of them is asked for; a test then looks at its own.
 """
 # ruff: noqa: E501 — names of upstream's tests are kept whole, so that they can be searched for
 
-from __future__ import annotations
-
 import base64
 import os
 from collections.abc import Iterator

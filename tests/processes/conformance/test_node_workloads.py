@@ -1,8 +1,6 @@
 """Upstream's conformance tests of workloads, accounts and logs that need real processes behind the pods."""
 # ruff: noqa: E501 — names of upstream's tests are kept whole, so that they can be searched for
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from typing import Any

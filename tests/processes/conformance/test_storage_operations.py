@@ -1,7 +1,5 @@
 """The conformance test that takes a StorageVersionMigration through every verb."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.meta.gvk import STORAGEVERSIONMIGRATIONS

@@ -4,8 +4,6 @@ Connections are made by pods: `netexec`'s own `/dial`, and programs of pods that
 """
 # ruff: noqa: E501 — names of upstream's tests are kept whole, so that they can be searched for
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """`local` volumes whose path is a block device."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """An image of `kctl image build` runs on the cluster's node."""
 
-from __future__ import annotations
-
 import itertools
 
 from knode.images.layers.removal import remove_tree

@@ -1,7 +1,5 @@
 """Claims of directories in real containers. `tests/processes/storage` has the long form."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS

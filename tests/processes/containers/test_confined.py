@@ -1,7 +1,5 @@
 """Stand-ins and the API server's proxy work in a namespace that enforces the level `restricted`."""
 
-from __future__ import annotations
-
 from kcore.contracts.programs import ENFORCE_LABEL
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, SECRETS

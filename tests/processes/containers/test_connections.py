@@ -1,7 +1,5 @@
 """Connections that an agent relays end as direct ones do, on each way to and from a pod."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from pathlib import Path

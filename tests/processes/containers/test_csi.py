@@ -1,7 +1,5 @@
 """The volumes of a CSI driver, from its registration to their release."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from pathlib import Path

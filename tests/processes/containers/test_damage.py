@@ -1,7 +1,5 @@
 """A pod in an image, with a network of its own, whose checkpoint is damaged."""
 
-from __future__ import annotations
-
 import random
 
 from tests.support.damage import flip_bit

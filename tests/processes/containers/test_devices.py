@@ -1,7 +1,5 @@
 """What a container gets of the devices that its node declares, and of those that a driver's plugin prepares."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """`image` volumes, and variables from files that an init container has written."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.conformance.pods import ended

@@ -1,7 +1,5 @@
 """A pod notices nothing of the folder and the shell in which its cluster was started."""
 
-from __future__ import annotations
-
 import resource
 import socket
 

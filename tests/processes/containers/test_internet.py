@@ -1,7 +1,5 @@
 """A pod reaches what its machine reaches. Both the machine and the internet are network namespaces of this test."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

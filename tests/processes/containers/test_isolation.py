@@ -1,7 +1,5 @@
 """What a container of an image sees and may do."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

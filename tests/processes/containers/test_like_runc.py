@@ -1,7 +1,5 @@
 """What containerd and runc prepare for a container, and images and charts rely on."""
 
-from __future__ import annotations
-
 import base64
 import os
 import resource

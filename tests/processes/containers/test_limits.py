@@ -1,7 +1,5 @@
 """Programs read their limits, with and without control groups."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

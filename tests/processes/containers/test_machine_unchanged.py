@@ -1,7 +1,5 @@
 """Nothing that a container or a build step does to its own files changes a file of the machine."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

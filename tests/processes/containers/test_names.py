@@ -1,7 +1,5 @@
 """The names that pods resolve beyond those of Services: the machine, nodes, and what `coredns-custom` adds."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 

@@ -5,8 +5,6 @@ all pairs. A pair is probed directly, through a Service that the kernel translat
 relays. An answer counts only if the server has seen the client's own address.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

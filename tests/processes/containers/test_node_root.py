@@ -1,7 +1,5 @@
 """The root directory that each node has in the private mode, and the mounts that pass between its pods."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

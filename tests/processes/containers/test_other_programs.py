@@ -1,7 +1,5 @@
 """A program that listens on all addresses of the machine never answers in the cluster's place, nor trusts its pods."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import subprocess

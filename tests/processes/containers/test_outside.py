@@ -1,7 +1,5 @@
 """How the API server and the user's own programs reach into a cluster with private addresses."""
 
-from __future__ import annotations
-
 import base64
 import copy
 import json

@@ -1,7 +1,5 @@
 """`hostUsers: false`, and a cluster that changes between one user id and a range."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

@@ -1,7 +1,5 @@
 """The removal of a container's files, however deep their tree is."""
 
-from __future__ import annotations
-
 import os
 
 from knode.images.layers.removal import remove_tree

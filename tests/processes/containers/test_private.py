@@ -1,7 +1,5 @@
 """A cluster with `--pod-network private`: each node is a machine of its own."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from ipaddress import IPv4Address, IPv4Network

@@ -1,7 +1,5 @@
 """On a machine whose kernel allows no namespaces, `up` and the pods' events explain what is missing."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

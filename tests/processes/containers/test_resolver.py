@@ -3,8 +3,6 @@
 The machine is a network and mount namespace of this test.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """nginx, redis and postgres by their entry points, and the network between them."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import socket

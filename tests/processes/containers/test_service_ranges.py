@@ -1,7 +1,5 @@
 """Services of an added ServiceCIDR, with PreferSameNode, in both modes of the pod network."""
 
-from __future__ import annotations
-
 import asyncio
 from ipaddress import IPv4Network
 

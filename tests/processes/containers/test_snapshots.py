@@ -1,7 +1,5 @@
 """A snapshot of a volume that a running pod writes to."""
 
-from __future__ import annotations
-
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PODS
 from scripts.lab.waiting import until

@@ -1,7 +1,5 @@
 """A pod's own address, ports and localhost, as its programs and its peers see them."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

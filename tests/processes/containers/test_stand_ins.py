@@ -1,7 +1,5 @@
 """With default settings a pod runs its image or waits, and a stand-in that is asked for sees none of your files."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

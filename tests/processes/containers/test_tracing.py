@@ -1,7 +1,5 @@
 """What only the tracing sandbox does. Its cluster has chosen it because `mount` is denied, as on Ubuntu."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

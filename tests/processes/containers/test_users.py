@@ -1,7 +1,5 @@
 """Each process of a container sees the user that it asked for, with one user id as with all of them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

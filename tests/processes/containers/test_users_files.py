@@ -4,8 +4,6 @@ The cluster runs in a mount namespace in which the root is read-only, and /var/t
 home lies there, with the data directory in it.
 """
 
-from __future__ import annotations
-
 import inspect
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The pods' volumes in a node's /var/lib/kubelet/pods, as a backup agent uses them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Volumes inside other volumes, propagation inside a pod, and the host paths of a node that shares its machine."""
 
-from __future__ import annotations
-
 import os
 import re
 

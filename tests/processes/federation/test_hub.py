@@ -1,7 +1,5 @@
 """A hub and its members in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """A hub and three members, each on its own machine and all with the same pod range."""
 
-from __future__ import annotations
-
 import json
 import socket
 import sys

@@ -1,7 +1,5 @@
 """`scripts/corpus.py`: manifests as people have them, and what is said of those that are refused."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Real kubectl against the API server as a process: every verb that needs no controller or node."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Connecting to a server with exec plugins and through proxies."""
 
-from __future__ import annotations
-
 import json
 import stat
 from dataclasses import replace

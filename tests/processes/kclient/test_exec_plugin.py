@@ -1,7 +1,5 @@
 """Credentials from a program that a kubeconfig names."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What `kctl` and the client send for a kubeconfig: rare fields, credentials that expire, proxies, and no leaks."""
 
-from __future__ import annotations
-
 import asyncio
 import http.server
 import json

@@ -1,7 +1,5 @@
 """A leader that was stopped past its lease must not act when it wakes: real processes with SIGSTOP, and simulated."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import sys

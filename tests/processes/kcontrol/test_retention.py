@@ -4,8 +4,6 @@ The count covers a whole interpreter, so it runs in a new one. A worker may stil
 earlier test, whose informers replace frozen objects by new ones, which would look like growth.
 """
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A few of the twin's scenarios beside the real control plane."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

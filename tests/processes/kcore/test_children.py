@@ -1,7 +1,5 @@
 """Input and output of child processes."""
 
-from __future__ import annotations
-
 import asyncio
 from subprocess import PIPE
 

@@ -1,7 +1,5 @@
 """The private copy from which an installed Kubeling runs."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

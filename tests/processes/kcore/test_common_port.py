@@ -1,7 +1,5 @@
 """Several acceptors take connections from one queue."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import ExitStack, closing

@@ -1,7 +1,5 @@
 """The real child processes behind `Env`."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

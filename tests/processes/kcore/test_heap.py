@@ -1,7 +1,5 @@
 """A component gives back the memory of old garbage, also from the middle of malloc's heap."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Deferred import work behaves as the original does, and no program imports what it does not use."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

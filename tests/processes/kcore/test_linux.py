@@ -1,7 +1,5 @@
 """Kubeling works on builds of Python that were compiled against old headers, as those of conda-forge and uv are."""
 
-from __future__ import annotations
-
 import os
 import re
 import select

@@ -1,7 +1,5 @@
 """Logging in a process that cannot write its log."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """The real network: a machine that falls silent, and a server that closes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Servers raise their limit of open files, and keep a part of it from clients. Each test has a process of its own."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import socket

@@ -1,7 +1,5 @@
 """The scheduling request of latency-critical processes."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

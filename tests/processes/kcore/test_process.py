@@ -1,7 +1,5 @@
 """What a component passes on to the programs that it starts."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A write that is cancelled as its transaction begins leaves the tables usable."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """`python -m kstore VERB` against a member in this process."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import sys

@@ -1,7 +1,5 @@
 """Damaged or missing data are never served, and the member says what repairs them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

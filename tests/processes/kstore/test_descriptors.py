@@ -1,7 +1,5 @@
 """A real member keeps descriptors from its clients."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import resource

@@ -1,7 +1,5 @@
 """The example of a store whose leader is killed."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

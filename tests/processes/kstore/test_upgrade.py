@@ -1,7 +1,5 @@
 """Real members of the earlier releases: their data open whole, and those of the last work beside today's."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import resource

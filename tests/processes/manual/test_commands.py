@@ -1,7 +1,5 @@
 """Every command that the manual or a message of the product shows is accepted by its program."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

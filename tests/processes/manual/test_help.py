@@ -1,7 +1,5 @@
 """`kctl help` on a terminal, with a pager."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`mypy --strict` accepts the Python examples of the manual."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

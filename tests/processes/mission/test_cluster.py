@@ -1,7 +1,5 @@
 """A cluster of real processes serves a Deployment, and keeps its writes when the store loses its leader."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

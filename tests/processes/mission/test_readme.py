@@ -1,7 +1,5 @@
 """The README's test passes in a user's own directory."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Real pods in a Docker container with default options: from inside it, and with `--in docker` from a Mac."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Real pods under gVisor, whose kernel lacks the calls that the namespace sandbox needs."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

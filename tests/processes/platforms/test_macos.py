@@ -1,7 +1,5 @@
 """An imitated Mac without a container engine. `Mac` fails each command that ends in a Python error."""
 
-from __future__ import annotations
-
 import psutil
 import pytest
 

@@ -1,7 +1,5 @@
 """The README's three terminals, the chaos script and the benchmarks on an imitated Mac."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Real pods in rootless Podman: inside `podman run`, and with `--in podman`."""
 
-from __future__ import annotations
-
 import pytest
 
 from knode.runtime.remedies import RUN_OPTIONS

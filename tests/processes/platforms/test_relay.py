@@ -1,7 +1,5 @@
 """The relay of a container's published ports. It listens on all addresses, so it runs in a network of its own."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -1,7 +1,5 @@
 """Damaged files in the store of images: a container gets the right files, or none."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import json

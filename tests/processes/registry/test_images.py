@@ -1,7 +1,5 @@
 """A node's own images: found, shared with other nodes, removed, and whole after any end of the agent."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

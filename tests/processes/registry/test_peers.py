@@ -1,7 +1,5 @@
 """Against other implementations: Debian's docker-registry serves an image, and skopeo pushes and exports it."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Plain layers, with the kernel's overlayfs as the reference."""
 
-from __future__ import annotations
-
 import os
 import random
 import tarfile

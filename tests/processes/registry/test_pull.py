@@ -1,7 +1,5 @@
 """Pulling: what is asked of a registry, how often, and what happens when it misbehaves."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

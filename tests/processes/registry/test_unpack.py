@@ -1,7 +1,5 @@
 """Unpacking: what layers do to each other, and that hostile ones are refused and touch nothing outside the store."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

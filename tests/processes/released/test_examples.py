@@ -1,7 +1,5 @@
 """The examples and the tutorial of the last release pass against today's code."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The record of the newest release is complete."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

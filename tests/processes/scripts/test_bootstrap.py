@@ -1,7 +1,5 @@
 """A checkout's virtual environment keeps working when the checkout is moved or copied."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """What `scripts/bootstrap.py` asks of pip on which system, and where it installs."""
 
-from __future__ import annotations
-
 import platform
 import shutil
 import subprocess
@@ -81,9 +79,7 @@ def test_an_unsupported_system_is_reported_and_may_build_from_source(
 def test_an_environment_of_another_python_is_made_again(script, tmp_path, monkeypatch):
     python = tmp_path / 'envs/other/bin/python'
     python.unlink()
-    python.write_text(f'#!/bin/sh
-exec {sys.executable} -c "import sys; sys.version_info = (3, 11); $2"
-')
+    python.write_text(f'#!/bin/sh\nexec {sys.executable} -c "import sys; sys.version_info = (3, 11); $2"\n')
     python.chmod(0o755)
     monkeypatch.setattr(script.subprocess, 'call', lambda argv, **_: subprocess.run(argv, check=False).returncode)
 

@@ -1,7 +1,5 @@
 """The fault-injection script of the README, in short form."""
 
-from __future__ import annotations
-
 import re
 import resource
 import signal

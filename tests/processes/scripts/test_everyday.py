@@ -1,7 +1,5 @@
 """scripts/everyday passes on a real cluster, and reports the rounds in which a client misbehaves."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Nothing outlives the command of a script or a benchmark."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`scripts/mutation --since` prints the survivors of the changed lines, and mutated code cannot touch the checkout."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

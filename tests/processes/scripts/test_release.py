@@ -1,7 +1,5 @@
 """What `./scripts/release` asks of a commit before it builds anything, and how it resumes."""
 
-from __future__ import annotations
-
 import json
 from functools import partial
 from pathlib import Path

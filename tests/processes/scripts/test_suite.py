@@ -1,7 +1,5 @@
 """The scripts that run the tests, that name a change's jobs, and that repeat tests beside busy loops."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

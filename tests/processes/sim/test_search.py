@@ -1,7 +1,5 @@
 """The search for irreversible steps on stale state finds none, and its trials replay."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

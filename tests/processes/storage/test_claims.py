@@ -3,8 +3,6 @@
 KUBELING_TEST_AS_ROOT=1 keeps root. Under root the volume store is a small file system of its own, which can be filled.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

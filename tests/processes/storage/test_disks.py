@@ -1,7 +1,5 @@
 """When the node formats a block device, and when it leaves every byte alone. The devices are loop devices."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

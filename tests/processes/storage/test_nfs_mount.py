@@ -1,7 +1,5 @@
 """The mount of an NFS export, with a script in place of `mount`. `tests/guest/nfs.py` mounts real exports."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

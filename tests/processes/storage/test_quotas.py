@@ -1,7 +1,5 @@
 """Project quotas and reflinks on real file systems. User-mode Linux provides a kernel that has them, without root."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 

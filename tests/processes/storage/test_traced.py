@@ -1,7 +1,5 @@
 """The owners of volumes when a node changes between the tracing sandbox and namespaces."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """The table "What Kubeling adds" of docs/operate/security.md is true."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -53,7 +51,7 @@ def site(new_cluster):  # noqa: F811
 async def verdict(row, t):
     try:
         return 'allowed' if MARKER in await TRIALS[row](t) else 'confined'
-    except (Forbidden, Refused):
+    except Forbidden, Refused:
         return 'refused'
 
 

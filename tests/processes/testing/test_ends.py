@@ -1,7 +1,5 @@
 """A project with a file that shadows a module of Python, and a test run that is killed."""
 
-from __future__ import annotations
-
 import signal
 
 import psutil

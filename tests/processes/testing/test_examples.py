@@ -1,7 +1,5 @@
 """The suites of the example operators, run as their users would run them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

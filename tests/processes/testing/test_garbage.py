@@ -4,8 +4,6 @@ The clusters run in a new interpreter, because a worker's state would decide the
 stopped clusters, and pytest keeps each logged traceback until the test ends, and with it the whole cluster.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

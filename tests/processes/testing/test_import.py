@@ -1,7 +1,5 @@
 """Importing the fixture changes nothing in the user's process."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

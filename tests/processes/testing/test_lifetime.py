@@ -1,7 +1,5 @@
 """One test runs unchanged with simulated and with real pods."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -4,8 +4,6 @@ A server stands for the user's own cluster, and must get no request. A way that 
 and that must pass when it is pasted.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Programs in other processes beside a test cluster: operators and kustomize."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 

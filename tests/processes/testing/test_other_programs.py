@@ -1,7 +1,5 @@
 """A test never reaches another program of the machine at an address of its cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

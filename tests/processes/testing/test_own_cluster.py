@@ -1,7 +1,5 @@
 """No client reaches the user's own cluster from a test with a cluster fixture, by any of the ways that users take."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """pytest in a user's directory: the tutorial, other async plugins, workers, failures and interrupts."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The pytest plugin is loaded by every project that has Kubeling installed, and must not disturb any of them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A Go program on the cluster's clock. Go has its own scheduler, and reads the clock without a C library."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.kubectl import KUBECTL

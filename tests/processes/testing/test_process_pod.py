@@ -1,7 +1,5 @@
 """A command of `cluster.run` with the identity of a pod."""
 
-from __future__ import annotations
-
 import sys
 import textwrap
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A command of `cluster.run` on the cluster's clock."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import select

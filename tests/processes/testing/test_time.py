@@ -1,7 +1,5 @@
 """A seed gives the same run in another process."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

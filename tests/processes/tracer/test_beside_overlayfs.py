@@ -1,7 +1,5 @@
 """The same random operations on the tracer's layers and on the kernel's overlayfs. TRACER_SEEDS runs more seeds."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from functools import partial

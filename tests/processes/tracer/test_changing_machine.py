@@ -1,7 +1,5 @@
 """What a traced container sees when files change under its mounts, or under the layer of a stand-in."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A traced pod lists and reaches only its own System V objects. Each test has an IPC namespace around its tracer."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

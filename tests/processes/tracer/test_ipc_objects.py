@@ -1,7 +1,5 @@
 """The shared memory, semaphores and queues of a traced pod go with it, however its tracer ends."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

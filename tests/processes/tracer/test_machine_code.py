@@ -1,7 +1,5 @@
 """The machine code that the tracers put into processes, against what GNU's assembler makes of its mnemonics."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 

@@ -1,7 +1,5 @@
 """The page that is generated from the tracer's table imports all handlers, also where none of them could run."""
 
-from __future__ import annotations
-
 from tests.support.platforms.mac import Mac
 
 

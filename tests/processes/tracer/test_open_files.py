@@ -1,7 +1,5 @@
 """Descriptors and watches of a file of the image, while the tracer copies that file."""
 
-from __future__ import annotations
-
 import ctypes
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """The owners of files in traced containers. `test_beside_overlayfs` compares the usual rules with the kernel."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

@@ -1,7 +1,5 @@
 """The first process of a traced container is process 1. Most tests compare it with that of a real PID namespace."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

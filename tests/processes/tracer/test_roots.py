@@ -1,7 +1,5 @@
 """Other roots for a lookup, by chroot and openat2, and the places of mounts."""
 
-from __future__ import annotations
-
 import errno
 import os
 import struct

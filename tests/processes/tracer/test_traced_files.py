@@ -1,7 +1,5 @@
 """What a traced container sees of layers, volumes, /proc and Unix sockets."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

@@ -1,7 +1,5 @@
 """Programs, threads and signals under the tracer, and the life of its containers."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import errno

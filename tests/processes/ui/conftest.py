@@ -1,7 +1,5 @@
 """One cluster, one `kctl dashboard` and one Chromium for the browser tests."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The dashboard in Chromium, used the way people use it. Any error in the browser's console fails a test."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

@@ -1,7 +1,5 @@
 """The dashboard offers what the user's rights serve, and follows changes of rights, resources and the session."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

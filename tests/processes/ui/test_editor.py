@@ -1,7 +1,5 @@
 """Editing objects in the dashboard. Any error in the browser's console fails a test."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

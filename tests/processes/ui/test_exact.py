@@ -1,7 +1,5 @@
 """The dashboard stores exactly what the user typed, and shows and sends numbers with all their digits."""
 
-from __future__ import annotations
-
 import json
 import random
 from typing import Any

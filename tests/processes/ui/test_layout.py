@@ -1,7 +1,5 @@
 """Long names and messages, and many objects, on a desktop and on a small phone. Each view leaves a screenshot."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """An action of the dashboard reaches the object or container that the user chose, and says what has happened."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

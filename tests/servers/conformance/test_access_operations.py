@@ -1,7 +1,5 @@
 """Conformance tests that take the kinds of authentication, admission and fairness through every verb."""
 
-from __future__ import annotations
-
 from base64 import b64encode
 
 import pytest

@@ -1,7 +1,5 @@
 """Admission webhooks: what another service may change, refuse, and may not touch."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import ssl

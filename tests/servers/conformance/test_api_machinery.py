@@ -1,7 +1,5 @@
 """Watches, pages, versions, discovery, Tables, field validation: behaviours behind upstream's tests of those names."""
 
-from __future__ import annotations
-
 import pytest
 
 conformance = pytest.mark.conformance

@@ -1,7 +1,5 @@
 """Conformance tests that take workloads, their settings and their networking through every verb."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

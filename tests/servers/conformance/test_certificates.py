@@ -1,7 +1,5 @@
 """The API operations of trust bundles and of requests for pod certificates."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

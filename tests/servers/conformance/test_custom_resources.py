@@ -3,8 +3,6 @@
 The life of a definition, defaulting, selectors and conversion stand in tests/servers/kapi/crd.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

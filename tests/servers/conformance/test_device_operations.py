@@ -1,7 +1,5 @@
 """Conformance tests that take the kinds of dynamic resource allocation through every verb."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.meta.devices import DEVICECLASSES, DEVICETAINTRULES, RESOURCECLAIMS, RESOURCECLAIMTEMPLATES, RESOURCESLICES

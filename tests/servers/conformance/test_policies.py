@@ -1,7 +1,5 @@
 """Admission policies: rules over Deployments, with and without variables, and mutations."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Conformance tests that take the kinds of storage through every verb."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.meta.objects import Obj

@@ -1,7 +1,5 @@
 """A hub changes and deletes only its own copies, and only for a reason that it has confirmed."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import patch
 

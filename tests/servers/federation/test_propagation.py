@@ -1,7 +1,5 @@
 """A hub places, moves and withdraws copies, and follows the health of its members."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.contracts.federation import ACCOUNT, POLICY_ANNOTATION

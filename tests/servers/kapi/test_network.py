@@ -1,7 +1,5 @@
 """The API server takes its listener, and every client its connections, from `Env.net`. Nothing is patched."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

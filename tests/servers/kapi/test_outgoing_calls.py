@@ -1,7 +1,5 @@
 """The proxies, deadlines and retries of the API server's calls to webhooks and identity providers."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import ssl

@@ -1,7 +1,5 @@
 """The API server's drivers keep its guarantees on a real store, over the store's own protocol and over etcd's."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

@@ -1,7 +1,5 @@
 """An informer whose lists and watches break after each of their messages, while the objects change."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """Which clients get large answers compressed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from kclient.api import Client

@@ -1,7 +1,5 @@
 """A call that means one object never reaches the collection or the namespace, whatever the name is."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.errors import BadRequest, NotFound

@@ -1,7 +1,5 @@
 """A client's watches share HTTP/2 connections, and each still begins, waits and ends by itself."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from dataclasses import replace

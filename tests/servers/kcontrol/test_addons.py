@@ -1,7 +1,5 @@
 """Add-ons are installed once and then belong to the user; controllers cope with definitions that come and go."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The controllers as clients of aggregated servers, whose versions and verbs they take from discovery."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager
 

@@ -1,7 +1,5 @@
 """Deleted claims go when no pod uses them, and the server is asked about that once for all of them."""
 
-from __future__ import annotations
-
 import asyncio
 
 from kclient.api import Client

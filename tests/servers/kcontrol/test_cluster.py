@@ -1,7 +1,5 @@
 """Namespaces, nodes, accounts and endpoints end to end."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """The controller creates and restores the Service of the name servers."""
 
-from __future__ import annotations
-
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION
 from kcore.meta.gvk import ENDPOINTS, ENDPOINTSLICES, NODES, SERVICES
 

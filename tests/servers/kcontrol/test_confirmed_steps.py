@@ -3,8 +3,6 @@
 Each test holds one watch of the manager, takes away the reason for a step, and then lets the step become due.
 """
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """During a deletion in the foreground, no controller replaces what the garbage collector removes."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

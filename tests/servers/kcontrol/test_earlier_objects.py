@@ -1,7 +1,5 @@
 """Objects that earlier releases stored, from manifests full of explicit zeros. Nothing rolls out or restarts."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import orjson

@@ -1,7 +1,5 @@
 """The example outside the tree does what it says."""
 
-from __future__ import annotations
-
 import importlib.util
 
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES

@@ -1,7 +1,5 @@
 """The controllers' metrics have upstream's names, and count what happened."""
 
-from __future__ import annotations
-
 import asyncio
 
 from kcontrol.kinds import JOBS, STORAGECLASSES

@@ -1,7 +1,5 @@
 """Each step of `STEPS` follows the first three rules of docs/develop/irreversible-steps.md."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

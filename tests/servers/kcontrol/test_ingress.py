@@ -1,7 +1,5 @@
 """The manager runs proxy processes only while they are needed."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Two features of a Job together, as Kubernetes' documentation of Jobs describes them."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

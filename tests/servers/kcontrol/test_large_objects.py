@@ -1,7 +1,5 @@
 """The API refuses objects that would cost the controllers too much."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.errors import Invalid

@@ -1,7 +1,5 @@
 """The running controller gives out and takes back the addresses of load balancers."""
 
-from __future__ import annotations
-
 from kcore.contracts.balancer import entries_of
 from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, SERVICES
 from tests.support.kcontrol.loadbalancers import NET, service

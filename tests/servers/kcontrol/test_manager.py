@@ -1,7 +1,5 @@
 """Running managers: the election, the health port, and a Deployment's way to its pods."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a federation's hub writes into one member, and what it leaves alone there."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

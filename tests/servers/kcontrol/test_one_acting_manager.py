@@ -1,7 +1,5 @@
 """The sentences of "One acting manager" in docs/reference/guarantees.md, where each step takes seconds."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from pathlib import Path

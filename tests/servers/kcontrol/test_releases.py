@@ -1,7 +1,5 @@
 """What the workload controllers do from a release on, beside the release before it."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing, asynccontextmanager
 

@@ -1,7 +1,5 @@
 """When a key comes back that its reconcile has asked for again."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

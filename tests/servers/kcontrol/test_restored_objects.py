@@ -1,7 +1,5 @@
 """Restored and orphaned objects where the twin's recordings cannot tell: at a start, with a lagging cache, by date."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Deployments and ReplicaSets end to end: controllers on an API, with a pretended node agent."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

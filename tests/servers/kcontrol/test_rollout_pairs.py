@@ -1,7 +1,5 @@
 """Each strategy of a rollout, together with `minReadySeconds`, a second rollout, and a rollback in its middle."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The events of controllers have upstream's components, reasons and messages."""
 
-from __future__ import annotations
-
 import asyncio
 
 from kcontrol.kinds import (

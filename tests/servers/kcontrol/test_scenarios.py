@@ -1,7 +1,5 @@
 """The twin's scenarios on Kubeling alone: in virtual time, beside recorded real objects, and with refused writes."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

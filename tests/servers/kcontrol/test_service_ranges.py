@@ -1,7 +1,5 @@
 """ServiceCIDRs that users add: the API server's allocation, and the controller's condition and finalizer."""
 
-from __future__ import annotations
-
 import asyncio
 from ipaddress import ip_address, ip_network
 

@@ -1,7 +1,5 @@
 """No hot loops: once a cluster with something for every controller has converged, hours bring no further write."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -1,7 +1,5 @@
 """StorageVersionMigrations on the real API server, checked against what its store holds."""
 
-from __future__ import annotations
-
 import asyncio
 
 import orjson

@@ -1,7 +1,5 @@
 """Rollouts while pods crash, a node dies and leaders fall: bounds hold, order holds, everything converges."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An owner that a controller's cache lacks keeps its dependents, and one that is gone gets no new ones."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

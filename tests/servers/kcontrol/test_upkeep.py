@@ -1,7 +1,5 @@
 """Volumes, certificates, tokens, aggregated roles, mirrored endpoints: objects end to end on the real API."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 from datetime import timedelta

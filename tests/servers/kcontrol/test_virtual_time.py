@@ -1,7 +1,5 @@
 """What takes minutes or hours, on a control plane in virtual time: silent nodes, deadlines, windows, schedules."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime, timedelta

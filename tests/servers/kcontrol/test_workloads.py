@@ -1,7 +1,5 @@
 """DaemonSets, StatefulSets, CronJobs, budgets and quotas end to end, on the real API with a pretended node agent."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Deletions by age in a controller manager whose clock is wrong for one start."""
 
-from __future__ import annotations
-
 import base64
 from dataclasses import replace
 from datetime import timedelta

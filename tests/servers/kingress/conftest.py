@@ -1,7 +1,5 @@
 """One lab for each module; every test leaves it empty."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor

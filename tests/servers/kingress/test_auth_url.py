@@ -1,7 +1,5 @@
 """The annotation auth-url: a service decides about each request."""
 
-from __future__ import annotations
-
 import hashlib
 from concurrent.futures import ThreadPoolExecutor
 

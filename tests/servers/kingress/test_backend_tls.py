@@ -1,7 +1,5 @@
 """BackendTLSPolicy, and the certificate that a Gateway presents to backends."""
 
-from __future__ import annotations
-
 import ssl
 from contextlib import AsyncExitStack
 

@@ -1,7 +1,5 @@
 """Rules and certificates change while clients keep sending."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import threading

@@ -1,7 +1,5 @@
 """Client certificates: a Gateway's `tls.frontend`, and the annotations `auth-tls-*`."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import ssl
@@ -26,7 +24,7 @@ def result(client: Certificate | None, get=fetch, url='x.test/', **where) -> str
     """What the backend is told about the client, or how the proxy refuses it."""
     try:
         found = get(url, {'ssl-client-verify': 'SUCCESS'}, tls='x.test', client=client and client.pair, **where)
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return 'closed'
     return found.seen['ssl-client-verify'].partition(':')[0] if found.status == 200 else found.status
 

@@ -1,7 +1,5 @@
 """Of the ingress proxies of a cluster, only the holder of the Lease writes, also where renewals take seconds."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

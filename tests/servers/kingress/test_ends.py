@@ -1,7 +1,5 @@
 """How the proxy passes on the end of a stream, of a WebSocket and of an upload."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """A strict run fails for what passes the built-in ingress and would not pass ingress-nginx."""
 
-from __future__ import annotations
-
 import ssl
 
 import httpx

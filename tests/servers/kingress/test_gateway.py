@@ -1,7 +1,5 @@
 """Gateways, listeners and the attachment of routes. Marks name the conformance tests of Gateway API."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """What cannot be served as written is closed, and a tenant's objects do not lead into other namespaces."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

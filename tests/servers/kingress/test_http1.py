@@ -1,7 +1,5 @@
 """HTTP/1.1 on the wire: smuggling, framing, streaming, back pressure, retries, timeouts and WebSocket."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -1,7 +1,5 @@
 """HTTP/2 from clients and to backends, with the real gRPC library and with hand-made frames."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import queue

@@ -1,7 +1,5 @@
 """Ingress objects, classes and annotations. Marks name the features of ingress-controller-conformance."""
 
-from __future__ import annotations
-
 import base64
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """ListenerSets add listeners to a Gateway that allows them."""
 
-from __future__ import annotations
-
 from kcore.contracts.ingress import GATEWAYS, LISTENERSETS
 from tests.support.kingress.gateways import WEB, gateway, grant, https, problems, route, rule, verdict
 from tests.support.kingress.lab import Lab

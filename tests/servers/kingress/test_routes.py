@@ -1,7 +1,5 @@
 """Matches, filters and backends of HTTPRoute and GRPCRoute. Marks name the conformance tests of Gateway API."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections import Counter

@@ -1,7 +1,5 @@
 """TCPRoute, UDPRoute, TLSRoute and the annotation ssl-passthrough."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl
@@ -30,7 +28,7 @@ PASS = {'ssl-passthrough': 'true'}
 def outcome(get, host='', **where) -> str | int:
     try:
         return get(f'{host}/', tls=host, **where).outcome
-    except (ConnectionError, ssl.SSLError):
+    except ConnectionError, ssl.SSLError:
         return 'closed'
 
 

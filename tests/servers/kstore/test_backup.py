@@ -1,7 +1,5 @@
 """Backups and recovery: what was in the store is in the store made from it, and damage is found."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Wrong arguments of the store's verbs end in a message, never in a traceback, and the member goes on serving."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import io

@@ -1,7 +1,5 @@
 """Automatic compaction by age and by count, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

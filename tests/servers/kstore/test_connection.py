@@ -1,7 +1,5 @@
 """What leaves on the connections of a member, and in how many writes."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """No other process touches the data of a running member."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Awaitable, Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """A client whose member has lost the majority, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A write in steps is atomic, and gives the same result wherever it pauses and whatever happens in its pauses."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

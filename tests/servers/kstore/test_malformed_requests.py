@@ -1,7 +1,5 @@
 """A member refuses the malformed requests of its own protocol, and does not take its own bugs for such requests."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import traceback

@@ -1,7 +1,5 @@
 """A cluster of nodes on virtual time: what a caller of `Node` can rely on."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Callable, Coroutine, Sequence

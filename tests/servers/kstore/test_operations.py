@@ -1,7 +1,5 @@
 """Changing a running cluster: members come and go, leadership moves, everything is backed up."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Data that fitted another store's quota may exceed ours. Its owner is told, and keeps the history."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

@@ -1,7 +1,5 @@
 """Lock, election and barrier over one member."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

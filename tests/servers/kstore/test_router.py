@@ -1,7 +1,5 @@
 """Admission: ordinary writes leave room for leases and operators."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """One client that asks for much takes nothing from the others, in either protocol."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A full disk, a used-up quota, contents that differ: what is refused, what goes on, and how it ends."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

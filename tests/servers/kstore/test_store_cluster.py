@@ -1,7 +1,5 @@
 """Clients and members over real sockets: one member, three members, and members that go away."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -1,7 +1,5 @@
 """Mutual TLS between members and with clients: a store works over it, and strangers do not get in."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any

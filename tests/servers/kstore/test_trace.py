@@ -1,7 +1,5 @@
 """A running member logs its slow writes."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Counts of keys and bytes by prefix."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The verbs of `python -m kstore` against a running member: what they print, and their exit codes."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 

@@ -1,7 +1,5 @@
 """A running member ends a backup that has stalled."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The judge of `kctl chaos run`, with a real API server."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore import tasks

@@ -1,7 +1,5 @@
 """One table of cases for each caller of servers that are not ours: authorities, proxies, addresses, bodies, retries."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """The package `kubeling`: its reference page, and the page's examples."""
 
-from __future__ import annotations
-
 import importlib
 import re
 from pathlib import Path

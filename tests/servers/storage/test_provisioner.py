@@ -3,8 +3,6 @@
 Nodes a1 and a2 share one machine's store of 10Gi. Node b is another machine, with 20Gi.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

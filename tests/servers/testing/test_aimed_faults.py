@@ -1,7 +1,5 @@
 """Faults that aim at one write or at a client's cache, and what the journal knows about a write."""
 
-from __future__ import annotations
-
 import base64
 import ssl
 

@@ -1,7 +1,5 @@
 """A seed gives the same run with aiohttp's internals and without them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

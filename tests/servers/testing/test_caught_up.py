@@ -1,7 +1,5 @@
 """`caught_up()` in virtual time. Delayed watches and requests make sure that a result is missing without the wait."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Other projects' client libraries beside a cluster: their tested versions, their adaptations and the undo."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import json

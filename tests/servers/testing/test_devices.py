@@ -1,7 +1,5 @@
 """Claims from their templates to their release, with the controllers and the agents of a cluster in virtual time."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcontrol.controllers.devicetaint.plan import tolerated_s

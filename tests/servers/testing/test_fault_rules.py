@@ -1,7 +1,5 @@
 """The FaultRule resource, used through the API alone."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Faults of nodes, of the store and of the API."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """What counts as the user's own cluster, and the ways to it that have no plain address."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """A kopf operator in the test's process: its handlers, its login and its end."""
 
-from __future__ import annotations
-
 import asyncio
 import importlib
 import sys

@@ -1,7 +1,5 @@
 """Every way to start a cluster, and that its end leaves nothing behind."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 

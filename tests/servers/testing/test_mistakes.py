@@ -1,7 +1,5 @@
 """A test that checks nothing fails: a forgotten `await` or `with`, and a name that matched nothing."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 import re

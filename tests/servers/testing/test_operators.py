@@ -1,7 +1,5 @@
 """Foreign clients and operators beside a cluster in virtual time, and the assertions about them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

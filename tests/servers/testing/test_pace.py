@@ -1,7 +1,5 @@
 """`Cluster(pace='kubernetes')`, beside the times that `scripts/twin races` has recorded on a real cluster."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Simulated pods: scripts, functions, volumes."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """`SyncCluster`, which editors complete, stays in step with `Cluster`."""
 
-from __future__ import annotations
-
 import inspect
 
 import pytest

@@ -1,7 +1,5 @@
 """Threads beside a cluster and its event loop. conftest.py makes them switch often."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import os

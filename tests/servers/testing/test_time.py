@@ -1,7 +1,5 @@
 """Virtual time, seeds and copies of a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import time

@@ -1,7 +1,5 @@
 """Takes an object through upstream's generic test of a resource. Source: test/e2e/framework/conformance."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Mapping
 from typing import Any
@@ -18,7 +16,7 @@ def _has(found: Any, wanted: Any) -> bool:
     if isinstance(wanted, dict):
         return isinstance(found, dict) and all(_has(found.get(key), value) for key, value in wanted.items())
     if isinstance(wanted, list):
-        return isinstance(found, list) and len(found) == len(wanted) and all(map(_has, found, wanted))
+        return isinstance(found, list) and len(found) == len(wanted) and all(map(_has, found, wanted, strict=False))
     return found == wanted
 
 

@@ -1,7 +1,5 @@
 """Fixtures for tests that re-express upstream's conformance suite: the API server's own, kubectl on it, a cluster."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Iterator

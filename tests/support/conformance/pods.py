@@ -1,7 +1,5 @@
 """A namespace on a cluster of real processes, for the conformance tests that need running pods."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Definitions of custom resources, and the wait until their schemas are published."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

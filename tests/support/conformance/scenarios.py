@@ -4,8 +4,6 @@ A scenario is a coroutine that mostly waits for pods. All selected scenarios of 
 is asked for; a test then looks at how its own went.
 """
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import inspect

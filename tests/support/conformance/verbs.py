@@ -1,7 +1,5 @@
 """Takes an object through every verb, as upstream's tests of API operations do."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj

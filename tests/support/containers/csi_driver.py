@@ -1,7 +1,5 @@
 """A CSI node plugin with its registrar. It answers in the test's process, and mounts through a privileged pod."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

@@ -1,7 +1,5 @@
 """Run a command while some system calls fail: `python deny.py ERRNO CALL,CALL COMMAND...`."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

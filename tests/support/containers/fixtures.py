@@ -1,7 +1,5 @@
 """Clusters that pull from the tests' registry: an ordinary user's, root's, and one that traces its containers."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """Checks of `image` volumes and of variables from files, which hold for every kind of user."""
 
-from __future__ import annotations
-
 from tests.support.containers.volumes import mounted
 from tests.support.registry.content import Entry, directory, link
 

@@ -1,7 +1,5 @@
 """Images and security contexts for tests of what a container may do."""
 
-from __future__ import annotations
-
 from tests.support.registry.recipes import shell
 
 

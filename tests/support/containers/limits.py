@@ -1,7 +1,5 @@
 """Pods with limits, and programs that read them."""
 
-from __future__ import annotations
-
 from kcore.meta.gvk import PODS
 from scripts.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, first, says

@@ -1,7 +1,5 @@
 """A block device for a test, and a claim of a hand-made PersistentVolume."""
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Truth tables of NetworkPolicies, and pods that probe each other."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """A server and a client in the pods of a private network."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """Command prefixes that imitate machines on which namespaces cannot run images."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A webhook in a pod, and helpers for pods that run servers."""
 
-from __future__ import annotations
-
 from kclient.errors import ApiError
 from kcore.meta.gvk import CONFIGMAPS, Resource
 

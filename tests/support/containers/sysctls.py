@@ -1,7 +1,5 @@
 """The files by which a node recognises the causes of a refusal of namespaces."""
 
-from __future__ import annotations
-
 UBUNTU = {'kernel__apparmor_restrict_unprivileged_userns': '1'}
 FROM_IMAGE = {'__.dockerenv': '', '__proc__self__mountinfo': '21 1 8:1 / / rw'}
 IN_DOCKER = FROM_IMAGE | {'__proc__self__mountinfo': '22 21 8:1 /hostname /etc/hostname rw'}

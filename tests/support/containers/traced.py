@@ -1,7 +1,5 @@
 """The tests of containers that do not run on the tracing sandbox, by their reason. All others run on both sandboxes."""
 
-from __future__ import annotations
-
 EXCEPTIONS = {
     'a traced container cannot mount': (
         'test_csi.py',

@@ -1,7 +1,5 @@
 """A check of file capabilities, which holds for every kind of user."""
 
-from __future__ import annotations
-
 import struct
 
 from tests.support.containers.isolation import built, secured

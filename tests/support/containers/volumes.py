@@ -1,7 +1,5 @@
 """Mounts, and a folder for `hostPath` volumes."""
 
-from __future__ import annotations
-
 
 def mounted(*mounts, **more):
     """The spec of a container with these (volume, mount path, further fields)."""

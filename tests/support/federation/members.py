@@ -1,7 +1,5 @@
 """Member clusters for a hub on virtual time, and waits for what happens in them."""
 
-from __future__ import annotations
-
 import contextlib
 
 from kclient.api import Client

@@ -1,7 +1,5 @@
 """Manifests for the tests of the federation."""
 
-from __future__ import annotations
-
 from kcore.contracts.federation import EXPORTS, POLICIES
 from tests.support.testing.objects import obj
 

@@ -1,7 +1,5 @@
 """The settings of an API server that audits every request."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 POLICY = '{apiVersion: audit.k8s.io/v1, kind: Policy, omitStages: [RequestReceived], rules: [{level: Metadata}]}'

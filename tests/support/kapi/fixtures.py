@@ -1,7 +1,5 @@
 """Fixtures: a certificate authority, an API server on a real TLS socket, and a small client for it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import io

@@ -1,7 +1,5 @@
 """Admission objects that refuse every write of a resource."""
 
-from __future__ import annotations
-
 API_VERSION = 'admissionregistration.k8s.io/v1'
 
 

@@ -1,7 +1,5 @@
 """Identity providers and webhooks for tests of authentication, and the question who a client is."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import ssl

@@ -1,7 +1,5 @@
 """The objects that each release stored, and a pass that converts them."""
 
-from __future__ import annotations
-
 import gzip
 from typing import Any
 

@@ -4,8 +4,6 @@ Objects live in a dict; each write takes the next revision. Faults: `drop_watche
 old revisions answer 410, `lose(n)` swallows the next n events, `fail_next` answers with given statuses.
 """
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import itertools

@@ -1,7 +1,5 @@
 """Fixtures: those of all controller tests, golden plans, and a small API for managers that are real processes."""
 
-from __future__ import annotations
-
 import json
 import os
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Builds Services of type LoadBalancer."""
 
-from __future__ import annotations
-
 NET = '127.192.0'
 
 

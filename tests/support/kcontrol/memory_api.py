@@ -1,7 +1,5 @@
 """An API server in memory that stands in for a controller's client. It knows only metadata, and costs microseconds."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Iterator

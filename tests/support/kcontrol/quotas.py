@@ -1,7 +1,5 @@
 """Counts a quota's usage over given objects."""
 
-from __future__ import annotations
-
 from kcontrol.controllers.resourcequota.plan import Usage
 
 

@@ -1,7 +1,5 @@
 """A program that creates and deletes three batches of workloads, and writes what the manager keeps to a JSON file."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

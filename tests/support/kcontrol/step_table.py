@@ -3,8 +3,6 @@
 `unless` leaves out the changes that tests/servers/kcontrol/test_confirmed_steps.py tries; `reads` names their kinds.
 """
 
-from __future__ import annotations
-
 from kcontrol.controllers.endpointslice import plan as slices
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS
 from kcontrol.kinds import CONTROLLERREVISIONS, CRONJOBS, DAEMONSETS, JOBS, STATEFULSETS

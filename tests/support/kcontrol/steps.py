@@ -1,7 +1,5 @@
 """Describes a controller's irreversible step: its write, what makes it due, and what takes its reason away."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Literal

@@ -1,7 +1,5 @@
 """A user of a bare cluster on virtual time, for scenarios with single controllers."""
 
-from __future__ import annotations
-
 import asyncio
 
 from kclient.confirm import read

@@ -1,7 +1,5 @@
 """Builds workloads and their pod templates."""
 
-from __future__ import annotations
-
 CONTAINERS = [{'name': 'c', 'image': 'x', 'resources': {'requests': {'cpu': '100m'}}}]
 
 

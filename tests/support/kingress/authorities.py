@@ -1,7 +1,5 @@
 """Certificate authorities for the tests of client and backend certificates."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from cryptography import x509

@@ -1,7 +1,5 @@
 """Short forms of Gateway API objects and of their statuses."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import yaml

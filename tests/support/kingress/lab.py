@@ -3,8 +3,6 @@
 The proxy runs under its own role. Its node has no privilege, so ports 80 and 443 are served at 20080 and 20443.
 """
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hashlib

@@ -1,7 +1,5 @@
 """One API server in memory and one node agent, as processes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Fixtures that build pods, records and views, and a process driver that must leave nothing behind."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A node's list of gaps, as a strict run judges it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kcore.contracts.gap_recorder import GapRecorder

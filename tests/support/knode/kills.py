@@ -10,8 +10,6 @@ and no process, port, network namespace, mount, control group or unfinished laye
 of the pods have `hostNetwork`, and all of them must stay in the node's one namespace.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import os
@@ -147,7 +145,7 @@ class Storm:
                 state = latest(path.read_bytes())
                 if psutil.Process(state['pid']).status() != psutil.STATUS_ZOMBIE:
                     found[path.parent.name] = int(state['pid'])
-            except (psutil.Error, FileNotFoundError):
+            except psutil.Error, FileNotFoundError:
                 continue
         return found
 

@@ -1,7 +1,5 @@
 """The streams of a node agent with one real pod, and a small SPDY client that plays kubectl."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A folder that a team shares: it gives new files its group and a default ACL."""
 
-from __future__ import annotations
-
 import os
 import struct
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Overwrites bytes in a member's files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 

@@ -9,8 +9,6 @@
 Blocks are separated by blank lines. With `rewrite` the expected output is replaced by the actual one: review the diff.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Stores of one or three members inside the test's process, on real sockets and real disks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """A state machine at level 2."""
 
-from __future__ import annotations
-
 from kstore.command import Action
 from tests.support.kstore.machine import Machine
 

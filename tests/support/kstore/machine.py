@@ -1,7 +1,5 @@
 """The store's state machine, fed with commands by a test."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kstore.command import Command

@@ -1,7 +1,5 @@
 """Calls `kctl docker` in the test's process."""
 
-from __future__ import annotations
-
 import io
 import shlex
 

@@ -1,7 +1,5 @@
 """Calls `kctl kind` in the test's process."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.env import Env

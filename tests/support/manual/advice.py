@@ -1,7 +1,5 @@
 """Finds the commands and options that the product's messages and docstrings recommend."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

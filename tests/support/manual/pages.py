@@ -1,7 +1,5 @@
 """The repository's Markdown files, split into prose and code blocks."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import cache

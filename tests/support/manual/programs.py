@@ -1,7 +1,5 @@
 """Gives a command line to the parser of its program, without running the program."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import io

@@ -1,7 +1,5 @@
 """Runs the manual's commands on a cluster of real processes."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import sys

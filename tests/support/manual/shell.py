@@ -1,7 +1,5 @@
 """The manual's shell blocks: finding their commands, and replaying them. Only the syntax that they use is known."""
 
-from __future__ import annotations
-
 import itertools
 import re
 import shlex

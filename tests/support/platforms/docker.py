@@ -1,7 +1,5 @@
 """A Docker engine in a network namespace that has no way out, and a base image made of this machine's files."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib.metadata
 import os

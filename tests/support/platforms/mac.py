@@ -1,7 +1,5 @@
 """A user at an imitated Mac: every Python process lacks what macOS lacks, and the PATH has no program."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

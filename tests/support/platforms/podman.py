@@ -1,7 +1,5 @@
 """An ordinary user of rootless Podman, in namespaces that have no way out and leave nothing on the machine."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

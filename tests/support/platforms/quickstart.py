@@ -1,7 +1,5 @@
 """The quick start that each platform must pass: a built image, two replicas on port 80, a Service and its name."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`python -m tests.support.registry --port 5000 nginx redis`: serve test images on loopback until interrupted."""
 
-from __future__ import annotations
-
 import argparse
 import signal
 

@@ -1,7 +1,5 @@
 """Image archives in the forms that Docker and the OCI tools write."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Images as a registry keeps them: blobs by digest, and manifests by name."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """A fixture that runs Debian's docker-registry."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 

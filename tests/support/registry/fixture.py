@@ -1,7 +1,5 @@
 """The registry that all tests of one process share, with images made when they are first asked for."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 

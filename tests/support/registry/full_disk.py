@@ -1,7 +1,5 @@
 """Pulls onto a disk of 2 MiB, in a mount namespace of its own: `python -m tests.support.registry.full_disk DIR`."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Opens a node's images, and pulls one."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.env import Env

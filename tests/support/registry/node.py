@@ -1,7 +1,5 @@
 """A node's images without the node: a store, its records and a puller."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Programs that are installed on this machine, as entries of an image layer."""
 
-from __future__ import annotations
-
 import os
 import re
 import stat

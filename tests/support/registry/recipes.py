@@ -5,8 +5,6 @@ have the users, directories and habits of the official images: a server starts a
 own and goes on as that user.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import shutil

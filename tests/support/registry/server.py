@@ -1,7 +1,5 @@
 """A small registry on loopback, in a thread, with the behaviour and the faults of real ones."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

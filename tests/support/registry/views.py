@@ -1,7 +1,5 @@
 """Applies stacks of layers, and describes the files that they show. It needs a process with a single thread."""
 
-from __future__ import annotations
-
 import io
 import os
 import stat

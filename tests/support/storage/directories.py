@@ -1,7 +1,5 @@
 """A volume's directory with files of several kinds."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

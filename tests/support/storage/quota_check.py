@@ -1,7 +1,5 @@
 """Checks volumes on a file system with project quotas. As root: `python -m tests.support.storage.quota_check DIR`."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

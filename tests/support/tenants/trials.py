@@ -4,8 +4,6 @@ The control of a trial is the same trial in a `privileged` namespace. It must se
 does not open the way, it takes more: the administrator's rights, a capability, a hostPath.
 """
 
-from __future__ import annotations
-
 import contextlib
 
 import aiohttp

@@ -1,7 +1,5 @@
 """A cluster with markers that no tenant should reach, and a tenant in it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

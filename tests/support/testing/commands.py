@@ -1,7 +1,5 @@
 """Commands for `cluster.run`, and their output."""
 
-from __future__ import annotations
-
 import itertools
 import sys
 import textwrap

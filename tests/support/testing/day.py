@@ -1,7 +1,5 @@
 """A day of cluster life. `python -m tests.support.testing.day SEED` prints all that happened."""
 
-from __future__ import annotations
-
 import sys
 
 from kclient.informer import Informer

@@ -1,7 +1,5 @@
 """Finds what a cluster leaves behind."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 import threading

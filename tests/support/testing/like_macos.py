@@ -7,8 +7,6 @@ kqueue, file names that ignore case, the time that a full sync takes, the limit 
 only one of the listeners on a shared port gets connections.
 """
 
-from __future__ import annotations
-
 import ast
 import collections
 import errno

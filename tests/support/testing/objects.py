@@ -1,7 +1,5 @@
 """Small manifests for the tests of `Cluster`."""
 
-from __future__ import annotations
-
 
 def obj(kind: str, name: str, api: str = 'v1', **fields) -> dict:
     return {'apiVersion': api, 'kind': kind, **fields, 'metadata': {'name': name, **fields.get('metadata', {})}}

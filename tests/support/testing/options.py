@@ -1,7 +1,5 @@
 """The options with which a user runs pytest."""
 
-from __future__ import annotations
-
 AS_A_USER = (
     '-q',
     *('-p', 'no:asyncio'),

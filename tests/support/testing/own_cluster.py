@@ -1,7 +1,5 @@
 """A user's project and home folder, beside a server that stands for the user's own cluster and records requests."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Writes the tutorial's examples to files."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

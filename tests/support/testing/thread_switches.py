@@ -1,7 +1,5 @@
 """Lets threads switch 500 times as often as usual, so that a race shows. Tests that start pytest load it with `-p`."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

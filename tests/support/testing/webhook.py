@@ -1,7 +1,5 @@
 """A program with an admission and a conversion webhook, at the port and the paths that kubebuilder uses."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

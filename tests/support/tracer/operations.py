@@ -1,7 +1,5 @@
 """Random operations on the files below the caller's root, with a log of their results."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

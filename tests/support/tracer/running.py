@@ -1,7 +1,5 @@
 """Runs functions and commands under a tracer that has no privilege."""
 
-from __future__ import annotations
-
 import errno
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Generated values on which YAML's readers and writers, or JavaScript's numbers, tend to disagree."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

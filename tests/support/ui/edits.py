@@ -1,7 +1,5 @@
 """One edit of one value in the dashboard's editor, compared with the stored object."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Iterator
 from functools import reduce
@@ -81,7 +79,7 @@ def type_value(page: Page, text: str, field: Field, typed: str) -> str:
     marked = goyaml.dump(with_value(goyaml.load(text), field, PLACEHOLDER), sort_keys=False)
     start = marked.index(PLACEHOLDER)
     tail = marked[start + len(PLACEHOLDER) :]
-    kept = len(list(takewhile(bool, map(eq, reversed(text[start:]), reversed(tail)))))
+    kept = len(list(takewhile(bool, map(eq, reversed(text[start:]), reversed(tail), strict=False))))
     page.evaluate(SELECT, [start, len(text) - kept])
     page.keyboard.insert_text(typed + tail[: len(tail) - kept])
     return marked.replace(PLACEHOLDER, typed)

@@ -1,7 +1,5 @@
 """What a user of the dashboard does and sees."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The load generator of the control plane's benchmark counts only what was really done."""
 
-from __future__ import annotations
-
 import os
 import random
 from types import SimpleNamespace

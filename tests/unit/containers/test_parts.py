@@ -1,7 +1,5 @@
 """The parts of the container runtime that need no cluster."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 

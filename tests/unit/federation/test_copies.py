@@ -1,7 +1,5 @@
 """What of an object goes to a member, which policies decide that, and what comes back as its status."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

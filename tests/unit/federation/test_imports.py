@@ -1,7 +1,5 @@
 """What the members of a federation get for an exported Service, and by which route they reach it."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The pure parts of the hub."""
 
-from __future__ import annotations
-
 import itertools
 import math
 from datetime import UTC, datetime
@@ -56,7 +54,7 @@ def test_no_share_shrinks_when_replicas_are_added_or_a_member_is_lost():
         before = placement.divide(total, weights)
         assert sum(before) == total
         for after in (placement.divide(total + 1, weights), placement.divide(total, weights[:2])):
-            assert all(map(int.__le__, before, after))
+            assert all(map(int.__le__, before, after, strict=False))
 
 
 @pytest.mark.parametrize(

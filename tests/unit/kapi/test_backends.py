@@ -1,7 +1,5 @@
 """How the API server finds the address behind a Service."""
 
-from __future__ import annotations
-
 import random
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """A memo does not keep its entries for ever."""
 
-from __future__ import annotations
-
 import asyncio
 
 from kapi.memo import EXPIRY_S, BoundedCache, expire_memos

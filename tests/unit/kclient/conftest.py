@@ -1,7 +1,5 @@
 """Fixtures: a misbehaving API server and a client of it."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.api import Client

@@ -1,7 +1,5 @@
 """The client's verbs, errors, retries and failover."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """The client's side of a CertificateSigningRequest."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from cryptography.hazmat.primitives.serialization import load_pem_private_key

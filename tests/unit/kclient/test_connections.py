@@ -1,7 +1,5 @@
 """Which proxy a client chooses, and its configuration inside a pod."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.errors import ConfigError

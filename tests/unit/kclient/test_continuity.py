@@ -1,7 +1,5 @@
 """When an informer resumes its watch, and when it lists again because the store may have gone back. Time is virtual."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

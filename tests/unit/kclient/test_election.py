@@ -1,7 +1,5 @@
 """Leader election: one leader, hand-over within the lease, fencing."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 

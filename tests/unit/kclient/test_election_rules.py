@@ -1,7 +1,5 @@
 """The rules of an election in numbers, on virtual time. The default timing is Kubernetes': 15 s, 10 s and 2 s."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Events are counted, combined and limited."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Which output of an exec plugin is a credential. Source: Kubernetes' "client-go credential plugins"."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from subprocess import CompletedProcess

@@ -1,7 +1,5 @@
 """When a client leaves its server, and when it stays. Time is virtual."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

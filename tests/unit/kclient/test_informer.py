@@ -1,7 +1,5 @@
 """Informers against a server that drops watches, forgets revisions and loses events."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

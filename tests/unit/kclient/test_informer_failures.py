@@ -1,7 +1,5 @@
 """What an informer makes of failed requests and of kinds that go. Time is virtual."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

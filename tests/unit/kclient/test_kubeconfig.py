@@ -1,7 +1,5 @@
 """kubeconfig files: inline and by path, several servers, clear mistakes."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

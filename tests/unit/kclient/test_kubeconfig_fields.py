@@ -1,7 +1,5 @@
 """The fields of a kubeconfig's cluster, the flags that override them, and files of the wrong shape."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

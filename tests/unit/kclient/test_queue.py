@@ -1,7 +1,5 @@
 """The three-set work queue under shuffled schedules."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

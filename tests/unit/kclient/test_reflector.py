@@ -1,7 +1,5 @@
 """The LIST+WATCH machine as data."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """What the client sends, and when. The server is simulated, and time is virtual."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import AsyncExitStack, aclosing
 

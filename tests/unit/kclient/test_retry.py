@@ -1,7 +1,5 @@
 """Read-modify-write retries conflicts, and reports why it gives up."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.errors import Conflict, NotFound, failure

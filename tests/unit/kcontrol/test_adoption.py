@@ -1,7 +1,5 @@
 """What an adoption and a release write, and what they leave alone. Source: controller_ref_manager.go."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.errors import Conflict, NotFound, ServerFailed

@@ -1,7 +1,5 @@
 """The Service of the cluster's name servers and its Endpoints, as nodes come, go and fall silent."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcontrol.config import ControlConfig

@@ -1,7 +1,5 @@
 """What one tenant's large object costs the controllers and the scheduler, which all tenants share."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from functools import partial
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Which address a Service of type LoadBalancer gets."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcontrol.controllers.loadbalancer.plan import Settings, assign

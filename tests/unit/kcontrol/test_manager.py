@@ -1,7 +1,5 @@
 """The manager's configuration and parts, without a listening server."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A batch of pod writes."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

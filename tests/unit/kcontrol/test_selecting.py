@@ -1,7 +1,5 @@
 """The indexes of selectors and labels answer as a walk over all objects does, with less work."""
 
-from __future__ import annotations
-
 from itertools import count
 
 from hypothesis import given

@@ -1,7 +1,5 @@
 """The indexes of volumes give the answers of a full scan, and their work does not grow with the number of volumes."""
 
-from __future__ import annotations
-
 import random
 import sys
 from collections import Counter

@@ -1,7 +1,5 @@
 """A cache of users' texts is bounded in bytes, and still serves repeated calls."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

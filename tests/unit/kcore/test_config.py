@@ -1,7 +1,5 @@
 """Settings from flags and environment, and one clear line for each mistake."""
 
-from __future__ import annotations
-
 import pickle
 from copy import deepcopy
 from pathlib import Path

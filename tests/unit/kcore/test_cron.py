@@ -1,7 +1,5 @@
 """Cron schedules: the grammar and the meaning of robfig/cron (parser.go, spec.go)."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from itertools import pairwise
 from zoneinfo import ZoneInfo, available_timezones

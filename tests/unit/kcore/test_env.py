@@ -1,7 +1,5 @@
 """The real disk and network behind `Env`."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import threading

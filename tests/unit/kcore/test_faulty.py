@@ -1,7 +1,5 @@
 """Wires and disks with faults. The connections are simulated, so that time is virtual."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 

@@ -1,7 +1,5 @@
 """Gates by release and flag, the form in which they travel, and the rules of a change."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, parse

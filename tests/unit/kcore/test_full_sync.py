@@ -1,7 +1,5 @@
 """On macOS a sync asks the drive to empty its cache."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """YAML by Go's grammar: what one tool writes means the same to the other. Expected values: goyaml.v2 resolve.go."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

@@ -1,7 +1,5 @@
 """A block of quick imports restores all that it changes."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

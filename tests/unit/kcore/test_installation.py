@@ -1,7 +1,5 @@
 """Which changes of its files a running process notices."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

@@ -1,7 +1,5 @@
 """Addresses and ranges of both families."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore import ip

@@ -1,7 +1,5 @@
 """The loop with virtual time and real sockets, and routine timers on it."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import pdb

@@ -1,7 +1,5 @@
 """Logging, as each process sets it up."""
 
-from __future__ import annotations
-
 import io
 import json
 import logging

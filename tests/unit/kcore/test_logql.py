@@ -1,7 +1,5 @@
 """The query language, without a store."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 

@@ -1,7 +1,5 @@
 """The event loop of real processes closes the descriptor of a connection exactly once."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import select

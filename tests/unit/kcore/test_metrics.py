@@ -1,7 +1,5 @@
 """A scrape gives the text of Prometheus' own library, and shares the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 
 from prometheus_client import Counter, Gauge, Histogram, generate_latest

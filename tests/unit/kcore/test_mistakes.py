@@ -1,7 +1,5 @@
 """Wrong flags and files are explained in our words, never in pydantic's."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Watchers of descriptors, on both loops and without epoll."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import os

@@ -1,7 +1,5 @@
 """The simulated world: time, order, disk and network, each with the faults it is there for."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import random

@@ -1,7 +1,5 @@
 """State files with a checksum."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Supervision: returning is a failure, restarts are paced, an orderly stop awaits."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Tests of `Turns`: only a few tasks run at a time, and none waits for one that hangs."""
 
-from __future__ import annotations
-
 import asyncio
 
 from kcore.sim import World

@@ -1,7 +1,5 @@
 """Writes that wait for the end of the event-loop iteration, on transports in memory."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from unittest.mock import Mock, call

@@ -1,7 +1,5 @@
 """Seeded messages, damaged and cut at random places: the parser finds what was sent, and what llhttp has seen."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import re

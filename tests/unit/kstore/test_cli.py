@@ -1,7 +1,5 @@
 """The help of `python -m kstore`, and its messages for wrong usage."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Compare-and-swaps of one key take turns, and none is refused without a read round."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The lock and the identity of a member's data directory."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

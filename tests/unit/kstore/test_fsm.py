@@ -1,7 +1,5 @@
 """The state machine: deterministic, exactly once, restartable at any flush, movable as a snapshot."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import gc

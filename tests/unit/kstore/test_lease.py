@@ -1,7 +1,5 @@
 """Deadlines on a clock that the test moves."""
 
-from __future__ import annotations
-
 from kcore.steps import SteppedJob, at_once
 from kstore.mvcc.lease import LeaseDeadlines, LeaseTable
 

@@ -1,7 +1,5 @@
 """The leader's lease work, against a log that the test lets run."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """What level 2 adds to the state machine: nested transactions, long keys, any lease id, alarms raised by hand."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Revisions over keys against a slow model that keeps every state there ever was."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

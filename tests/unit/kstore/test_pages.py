@@ -3,8 +3,6 @@
 The offsets are those of `MDB_meta`, `MDB_db`, `MDB_page` and `MDB_node` in mdb.c.
 """
 
-from __future__ import annotations
-
 import mmap
 import struct
 

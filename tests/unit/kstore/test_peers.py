@@ -1,7 +1,5 @@
 """What leaves on a link to a peer, and when."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A read in steps answers for one revision, whatever happens to the store between its steps."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 

@@ -1,7 +1,5 @@
 """When a leader compacts and sends what it has deferred, and in which order a client tries the members."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Snapshots on their way: what the receiver stores, refuses and survives."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import itertools

@@ -1,7 +1,5 @@
 """Where a write's time goes."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Flushes, snapshots and their slow readers never stop a member's other work."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The log on disk: what comes back after any end, and what refuses to."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import random

@@ -1,7 +1,5 @@
 """Frames: what is written comes back whole, and no bytes do harm."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

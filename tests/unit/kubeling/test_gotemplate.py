@@ -1,7 +1,5 @@
 """Go's templates, as `--format` takes them."""
 
-from __future__ import annotations
-
 import random
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The generated reference describes every flag, command, option and gate."""
 
-from __future__ import annotations
-
 import click
 
 from kcore.features.table import GATES

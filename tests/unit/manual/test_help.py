@@ -1,7 +1,5 @@
 """`kctl help` shows the usage of commands and the pages of the manual."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The sources of the site. `./scripts/site` itself is a command of the job `tools`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from scripts.website import sources

@@ -1,7 +1,5 @@
 """Reading tar streams and image archives, well-formed and not."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import random

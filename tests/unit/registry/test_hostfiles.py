@@ -1,7 +1,5 @@
 """A node reads hosts.toml and the names of local registries at each pull."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.env import Env

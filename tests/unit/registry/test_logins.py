@@ -1,7 +1,5 @@
 """Logins, challenges and certificates, as Docker, Podman and containerd treat them."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

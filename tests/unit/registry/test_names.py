@@ -1,7 +1,5 @@
 """What image names mean, and whose credentials fit them."""
 
-from __future__ import annotations
-
 import base64
 import json
 import random

@@ -1,7 +1,5 @@
 """The way to a registry: proxies, and the quick test of whether there is a way at all."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import asynccontextmanager, closing

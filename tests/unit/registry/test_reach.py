@@ -1,7 +1,5 @@
 """A slow network is not taken for none."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

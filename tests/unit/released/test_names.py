@@ -1,7 +1,5 @@
 """Programs written against the last release keep working: its public names import and take its calls."""
 
-from __future__ import annotations
-
 import inspect
 import pkgutil
 from collections.abc import Iterator
@@ -49,7 +47,7 @@ def test_every_released_name_imports_and_accepts_its_released_calls() -> None:
         name, is_callable, recorded = line.removesuffix(')').partition('(')
         try:
             value = pkgutil.resolve_name(name)
-        except (ImportError, AttributeError):
+        except ImportError, AttributeError:
             broken.append(f'{name} is gone')
             continue
         if is_callable:

@@ -1,7 +1,5 @@
 """This tree's version as other programs read it."""
 
-from __future__ import annotations
-
 import re
 
 from kcore import __version__

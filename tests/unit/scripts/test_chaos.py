@@ -1,7 +1,5 @@
 """The faults and the judges of the fault-injection script, one by one."""
 
-from __future__ import annotations
-
 import random
 from types import SimpleNamespace
 

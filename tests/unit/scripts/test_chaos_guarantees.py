@@ -1,7 +1,5 @@
 """Each checker of `scripts/chaos --cluster` finds a planted violation, and accepts what its guarantee allows."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import orjson

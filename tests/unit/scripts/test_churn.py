@@ -1,7 +1,5 @@
 """The verdict of scripts/churn tells a leak from what fills up by design."""
 
-from __future__ import annotations
-
 import pytest
 
 from scripts.churn_run.samples import MEMORY, Sample

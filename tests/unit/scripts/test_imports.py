@@ -1,7 +1,5 @@
 """The report of import circles, on a small checkout."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from scripts.imports import import_graph, report

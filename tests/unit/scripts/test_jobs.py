@@ -1,7 +1,5 @@
 """Which job runs a test, and which jobs a changed file concerns."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.jobs import FILE, Jobs

@@ -1,7 +1,5 @@
 """Readers of directories, while a program removes what they have just listed."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

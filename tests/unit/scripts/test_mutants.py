@@ -1,7 +1,5 @@
 """A module with probes acts as the original or as one mutant, and notes the mutants that would change a value."""
 
-from __future__ import annotations
-
 import ast
 import mmap
 import sys
@@ -15,8 +13,6 @@ from scripts.mutation_run.signatures import required_arguments
 
 SOURCE = '''
 """A shop."""
-from __future__ import annotations
-
 LIMIT = 3 if 1 < 2 else 4
 
 def total(count, *, each, extra=0) -> float:

@@ -1,7 +1,5 @@
 """A mutant counts as caught only if it alone fails a test that passes alone without it."""
 
-from __future__ import annotations
-
 import pytest
 
 from scripts.mutation_run.mutants import Site

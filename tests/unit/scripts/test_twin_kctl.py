@@ -1,7 +1,5 @@
 """The twin for `kctl` finds the kubectl lines of a script, keeps them in its own folder, and sees differences."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

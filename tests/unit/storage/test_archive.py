@@ -1,7 +1,5 @@
 """Volumes as streams: what survives the trip, and what a hostile stream can do."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

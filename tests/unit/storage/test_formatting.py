@@ -1,7 +1,5 @@
 """Which programs a node runs on a block device. A file plays the device, and no program really runs."""
 
-from __future__ import annotations
-
 import errno
 import os
 import subprocess

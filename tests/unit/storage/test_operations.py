@@ -1,7 +1,5 @@
 """What the volume helper does to directories."""
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path

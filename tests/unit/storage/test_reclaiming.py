@@ -1,7 +1,5 @@
 """A node carries out an order to delete or recycle files only while the API still justifies it."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Descriptions by kind; a kind without one of its own gets the generic form."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The description of any kind: all fields, with their names spread into words."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The description of a Node: conditions, capacity, and how much of it the pods take."""
 
-from __future__ import annotations
-
 from kclient.blocking.errors import Refused
 from kcore.meta.gvk import LEASES, PODS
 from kcore.meta.objects import Obj, spec_of, status_of

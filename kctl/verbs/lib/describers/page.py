@@ -4,8 +4,6 @@ Alignment follows Go's tab writer, since the layout of `kubectl describe` is a p
 widest cell in a run of consecutive lines that have a further cell after it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 

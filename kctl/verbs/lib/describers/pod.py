@@ -1,7 +1,5 @@
 """The descriptions of pods, and of the pod templates of workloads."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from kcore.meta.objects import Obj, spec_of, status_of

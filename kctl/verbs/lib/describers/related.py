@@ -1,7 +1,5 @@
 """Fetches the related objects that `kctl describe` shows, such as events and pods."""
 
-from __future__ import annotations
-
 from kclient.blocking.errors import Refused
 from kcore.meta import selectors
 from kcore.meta.gvk import EVENTS, PODS, Resource

@@ -1,7 +1,5 @@
 """The descriptions of Services, namespaces, ConfigMaps and Secrets."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 
@@ -124,5 +122,5 @@ def secret(_session: Session, obj: Obj, page: Page) -> None:
 def _size(value: str) -> int:
     try:
         return len(base64.b64decode(value))
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return 0

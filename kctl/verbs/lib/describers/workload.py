@@ -1,7 +1,5 @@
 """The descriptions of Deployments and ReplicaSets."""
 
-from __future__ import annotations
-
 from kcore.meta import selectors
 from kcore.meta.gvk import REPLICASETS
 from kcore.meta.objects import Obj, status_of

@@ -1,7 +1,5 @@
 """`persistentVolumeClaim` and `ephemeral`: the directory or the block device that backs the claim's volume."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Volumes whose files are made of API objects: `configMap`, `secret`, `downwardAPI`, `projected`."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from functools import partial

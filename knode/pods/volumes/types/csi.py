@@ -1,7 +1,5 @@
 """`csi`: a volume that a node plugin mounts, inline or behind a claim."""
 
-from __future__ import annotations
-
 import os
 
 from kcore.meta.objects import Obj

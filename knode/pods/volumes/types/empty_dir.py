@@ -1,7 +1,5 @@
 """`emptyDir`: a directory that lives as long as the pod."""
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path

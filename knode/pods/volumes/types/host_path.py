@@ -82,7 +82,7 @@ async def _of_node(root: NodeRoot, path: str, kind: str) -> Path:
     try:
         async with root.open(path, CREATED.get(kind, '')) as found:
             _check(path, kind, os.fstat(found.fd).st_mode)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         if kind not in CREATED:
             _check(path, kind, 0, f'. {MISSING}')
         raise

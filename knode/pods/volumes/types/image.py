@@ -1,7 +1,5 @@
 """`image`: an empty directory, on which each container mounts the image's layers for itself (`knode.pods.pulls`)."""
 
-from __future__ import annotations
-
 from knode.pods.volumes.types.volume import Volume
 
 

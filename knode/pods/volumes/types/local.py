@@ -1,7 +1,5 @@
 """`local`: a hand-made PersistentVolume that is a directory, a raw block device, or a file system on a block device."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

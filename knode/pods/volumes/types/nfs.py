@@ -4,8 +4,6 @@ As in the kubelet, `fsGroup` does not apply, and the server's name is resolved b
 Source: pkg/volume/nfs.
 """
 
-from __future__ import annotations
-
 import hashlib
 from functools import partial
 

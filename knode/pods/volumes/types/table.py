@@ -1,7 +1,5 @@
 """The volume types of this node, by their field in a pod's `volumes`. Adding one is a file and a line here."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 
 from knode.pods.volumes.mountable import CONTENT_KINDS

@@ -3,8 +3,6 @@
 Source: pkg/volume/projected/projected.go, pkg/kubelet/clustertrustbundle.
 """
 
-from __future__ import annotations
-
 from kcore.contracts.certificates import TRUST_BUNDLES
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.selectors import from_label_selector

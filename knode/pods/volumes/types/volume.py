@@ -1,7 +1,5 @@
 """One volume of a pod, as the function that sets it up sees it."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ Devices are the machine's, so changes of them succeed without effect.
 Source: chmod(2), chown(2), utimensat(2), xattr(7), acl(5).
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """A directory of /sys that has only the files which the tracer generates for its pod. See `Pod.generated`."""
 
-from __future__ import annotations
-
 import os
 from stat import S_IFDIR
 

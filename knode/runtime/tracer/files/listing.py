@@ -5,8 +5,6 @@ So a listing goes on correctly after a fork, a seek, or the removal of entries, 
 Source: getdents(2).
 """
 
-from __future__ import annotations
-
 import bisect
 import errno
 import itertools

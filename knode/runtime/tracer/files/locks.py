@@ -4,8 +4,6 @@ Such a lock belongs to an open file, which several processes may share. So the t
 before any process can, and sends that open file to each of those processes over a Unix socket.
 """
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import os
@@ -39,7 +37,7 @@ def held_by(t: PodThread, fd: int) -> Lock | None:
     try:
         with open(b'/proc/%d/fdinfo/%d' % (t.tid, fd), 'rb') as info:
             found = _FLOCK.search(info.read())
-    except (FileNotFoundError, PermissionError, ProcessLookupError):  # it has closed the file, or has ended
+    except FileNotFoundError, PermissionError, ProcessLookupError:  # it has closed the file, or has ended
         return None
     if not found:
         return None

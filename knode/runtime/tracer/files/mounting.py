@@ -3,8 +3,6 @@
 Source: OCI runtime-spec config-linux.md (default file systems and devices).
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import gc

@@ -3,8 +3,6 @@
 Source: the manual pages of the calls. The order of the checks is the kernel's, so that errors are the same.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """The calls that the thread has to make itself, with the path of the machine: open, chdir, and a few more."""
 
-from __future__ import annotations
-
 import errno
 import mmap
 import os

@@ -3,8 +3,6 @@
 Source: proc_pid_stat(5), proc_pid_status(5).
 """
 
-from __future__ import annotations
-
 from knode.runtime.tracer.threads import Container, PodThread
 
 PAUSE = b'pause'

@@ -3,8 +3,6 @@
 Source: proc(5).
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

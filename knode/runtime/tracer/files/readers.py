@@ -4,8 +4,6 @@ The kernel's overlayfs finds the copy at each read. The tracer sees no reads. So
 writing, each process that reads it is interrupted, and opens the copy under the same descriptor at the same offset.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

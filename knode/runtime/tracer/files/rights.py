@@ -4,8 +4,6 @@
 Source: path_resolution(7); inode(7) for the group of a new file and for the sticky bit; capabilities(7).
 """
 
-from __future__ import annotations
-
 import errno
 import functools
 import os

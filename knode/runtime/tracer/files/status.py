@@ -3,8 +3,6 @@
 Source: stat(2), statx(2), statfs(2), access(2), readlink(2); the kernel's asm/stat.h for the layouts.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

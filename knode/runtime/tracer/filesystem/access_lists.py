@@ -3,8 +3,6 @@
 Source: acl(5); the kernel's linux/posix_acl_xattr.h for the layout.
 """
 
-from __future__ import annotations
-
 import struct
 
 from knode.runtime.tracer.filesystem.layers import OwnerNote

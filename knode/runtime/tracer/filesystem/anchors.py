@@ -4,8 +4,6 @@ The kernel gets the path of the machine that a node holds. If a link took a name
 it on the machine. So such a node has an anchor, which checks the path each time that a lookup passes the node.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from stat import S_IFDIR

@@ -1,7 +1,5 @@
 """Copies one file of an image into a writable layer."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -5,8 +5,6 @@ can read and write it. Other owners and modes are listed in one file of notes.
 Source: OCI image-spec layer.md.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import stat

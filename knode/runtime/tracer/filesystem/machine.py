@@ -4,8 +4,6 @@ Unlike an image, the machine changes while the container runs, and it has huge a
 directory is read ahead. A name is looked up on the machine each time, until the container changes it.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import weakref
@@ -46,7 +44,7 @@ class MachineOverlay(Overlay):
             return None
         try:
             found = os.lstat(host)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         node = self._in_use.get(host) or Node(self, directory, name, host, 0)
         self._in_use[host] = node

@@ -1,7 +1,5 @@
 """The names that a container sees, and the simplest kind of mount: a directory or file of the machine."""
 
-from __future__ import annotations
-
 import errno
 import os
 from stat import S_IFDIR, S_IFLNK, S_IFREG, S_IMODE

@@ -1,7 +1,5 @@
 """The owners and modes that files have in the layers of a container, where they differ from those on disk."""
 
-from __future__ import annotations
-
 import functools
 import os
 import stat

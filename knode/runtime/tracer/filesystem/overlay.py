@@ -5,8 +5,6 @@ once, and a removed name needs no whiteout until the writable layer becomes a la
 Source: the kernel's filesystems/overlayfs.rst.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -3,8 +3,6 @@
 The machine's sysctls decide, as they do for a container with namespaces. Source: proc_sys_fs(5).
 """
 
-from __future__ import annotations
-
 import errno
 import functools
 from stat import S_IFIFO, S_IFLNK, S_IFREG, S_ISVTX, S_IWGRP, S_IWOTH
@@ -24,7 +22,7 @@ def level(kind: int) -> int:
     """The machine's setting for a type of file."""
     try:
         return int(host.read_file(f'/proc/sys/fs/{_SYSCTLS[kind]}')) if kind in _SYSCTLS else 0
-    except (FileNotFoundError, PermissionError):  # an emulated kernel lacks them, and an old one shows them to root
+    except FileNotFoundError, PermissionError:  # an emulated kernel lacks them, and an old one shows them to root
         return 0
 
 

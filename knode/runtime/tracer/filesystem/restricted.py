@@ -1,7 +1,5 @@
 """Resolves a path under the restrictions that openat2 can ask for. Source: openat2(2)."""
 
-from __future__ import annotations
-
 import errno
 from stat import S_IFLNK
 

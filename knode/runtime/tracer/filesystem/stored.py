@@ -7,8 +7,6 @@ A file without a note was written where files have no owners: by an earlier rele
 user id, or a program of the machine. Nothing tells whose it would be, so it belongs to `UNKNOWN_ID`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import functools

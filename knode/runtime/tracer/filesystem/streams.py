@@ -3,8 +3,6 @@
 As with runc, they belong to the user that a process starts with. After a change of user it cannot reopen /dev/stdout.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections import deque

@@ -3,8 +3,6 @@
 Source: path_resolution(7).
 """
 
-from __future__ import annotations
-
 import copy
 import errno
 import os
@@ -189,7 +187,7 @@ class View:
             return mount
         try:
             return self.walk(t, mount, rest, False, checked=False)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
 
     def _split(self, host: bytes) -> tuple[Node | None, bytes]:

@@ -1,7 +1,5 @@
 """The mounts that several containers share, and the owners of their files."""
 
-from __future__ import annotations
-
 import os
 import re
 import stat

@@ -3,8 +3,6 @@
 Source: elf(5), execve(2) for scripts.
 """
 
-from __future__ import annotations
-
 import errno
 import functools
 import mmap

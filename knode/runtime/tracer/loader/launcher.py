@@ -5,8 +5,6 @@ calls of a table that the tracer has written. It stays in the process, and gives
 Source: elf(5); the System V ABI of each architecture for the registers at a program's entry.
 """
 
-from __future__ import annotations
-
 import struct
 
 from kcore.tracing.executables import ELF_HEADER, ElfHeader, machine_code

@@ -1,7 +1,5 @@
 """What the tracer keeps of an exec."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from knode.runtime.tracer.filesystem.nodes import Node

@@ -3,8 +3,6 @@
 Source: the manual pages of the calls.
 """
 
-from __future__ import annotations
-
 import errno
 import struct
 

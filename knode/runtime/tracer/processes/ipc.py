@@ -3,8 +3,6 @@
 Source: the manual pages of the calls, mq_overview(7).
 """
 
-from __future__ import annotations
-
 import errno
 import mmap
 import os

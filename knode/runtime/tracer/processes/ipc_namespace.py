@@ -5,8 +5,6 @@ other pod can find it, and the rights are those of the users that the threads be
 Source: sysvipc(7); the kernel's ipcbuf.h, shmbuf.h, sembuf.h and msgbuf.h for the layouts.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import struct

@@ -1,7 +1,5 @@
 """The calls that concern the whole machine: its name, and what only a real root may do."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 

@@ -3,8 +3,6 @@
 Source: the manual pages of the calls; the kernel's posix-timers.h for the ids of CPU clocks.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import struct

@@ -3,8 +3,6 @@
 Source: execve(2), getauxval(3).
 """
 
-from __future__ import annotations
-
 import errno
 import functools
 import mmap

@@ -4,8 +4,6 @@ Process 1 gets no signal that it has no handler for. Only from outside its conta
 Source: kill(2), pid_namespaces(7), signal(7), sigaction(2).
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

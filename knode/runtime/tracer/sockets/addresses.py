@@ -1,7 +1,5 @@
 """Translates between the addresses that a traced pod sees and the real ones of `knode.node.linux.loopback`."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

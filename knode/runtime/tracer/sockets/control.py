@@ -1,7 +1,5 @@
 """Reads and writes the control messages of sendmsg and recvmsg. Source: cmsg(3), put_cmsg in the kernel's scm.c."""
 
-from __future__ import annotations
-
 import errno
 import struct
 from collections.abc import Callable, Iterable, Iterator

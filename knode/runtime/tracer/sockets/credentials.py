@@ -3,8 +3,6 @@
 Source: unix(7), SCM_CREDENTIALS.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

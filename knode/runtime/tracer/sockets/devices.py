@@ -3,8 +3,6 @@
 Source: proc_net(5); Documentation/ABI/testing/sysfs-class-net.
 """
 
-from __future__ import annotations
-
 import sys
 from functools import partial
 

@@ -3,8 +3,6 @@
 Source: netdevice(7), rtnetlink(7).
 """
 
-from __future__ import annotations
-
 import errno
 import struct
 from collections.abc import Iterator

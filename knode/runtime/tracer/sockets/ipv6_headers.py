@@ -3,8 +3,6 @@
 Source: RFC 3542, section 6; ip(7).
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 

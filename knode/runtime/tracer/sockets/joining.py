@@ -1,7 +1,5 @@
 """Copies a TCP connection between two sockets in one thread, so that it ends as a direct one does."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

@@ -3,15 +3,12 @@
 The tracer cannot take a descriptor from a thread, because Docker denies pidfd_getfd. So the thread makes the calls.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket
 import struct
 from collections import OrderedDict
 from collections.abc import Generator, Iterator
-from typing import Generic, TypeVar
 
 from kcore.ip import IPV4, IPV6, Family
 from kcore.tracing.answers import InjectedCall, Step
@@ -20,9 +17,7 @@ from knode.node.linux import host, sockaddr
 from knode.node.linux.loopback import Endpoint
 from knode.runtime.tracer.threads import Pod, PodThread
 
-K = TypeVar('K')
-T = TypeVar('T')
-Calls = Generator[Step, int, T]
+type Calls[T] = Generator[Step, int, T]
 """Like `Steps`, for a part of a handler that returns something else than a result."""
 INT = struct.Struct('=i')
 RECENT_MAX = 8_192
@@ -41,7 +36,7 @@ _PROTOCOLS = {
 }
 
 
-class Recent(OrderedDict[K, T]):
+class Recent[K, T](OrderedDict[K, T]):
     """A mapping that keeps the RECENT_MAX entries that were stored last."""
 
     def store(self, key: K, value: T) -> None:
@@ -51,7 +46,7 @@ class Recent(OrderedDict[K, T]):
             self.popitem(last=False)
 
 
-class WhileOpen(Generic[K, T]):
+class WhileOpen[K, T]:
     """A mapping whose entries each belong to a socket, and stay at least as long as the pod has that open.
 
     `close` does not stop, because it is so frequent. So the pod's descriptors are listed whenever the mapping is full.

@@ -1,7 +1,5 @@
 """Keeps strangers' connections from a pod's localhost, whose real addresses every program of the machine can dial."""
 
-from __future__ import annotations
-
 import os
 
 from knode.network.netns.owners import TCP_LISTEN, socket_of

@@ -1,7 +1,5 @@
 """The handlers of the system calls that send and receive with an IP address, or ask about network interfaces."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import struct
@@ -171,7 +169,8 @@ class Messages:
 
     def _is_denied(self, thread: PodThread, sock: Socket, name: int, size: int) -> bool:
         """Whether the pod may not have a datagram that was just received. An answer is never denied."""
-        router, localhost = self._connections.router, self._connections.localhost
+        router = self._connections.router
+        localhost = self._connections.localhost
         on_localhost = localhost.holds(sock.bound)
         if sock.kind != socket.SOCK_DGRAM or sock.dialled or not (on_localhost or router.restricts_clients()):
             return False

@@ -8,8 +8,6 @@ Such a socket talks to a port of the tracer instead, whose threads pass the data
   selector admits a new pod only a moment after its start.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import select

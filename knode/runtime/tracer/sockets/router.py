@@ -3,8 +3,6 @@
 It reads the files that the agents write: see `knode.network.traced.RouteLinks` and `knode.node.linux.policies`.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 

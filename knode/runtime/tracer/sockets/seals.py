@@ -7,8 +7,6 @@ the pod's UDP sockets asks for it. Each endpoint has another seal, so whoever bi
 Sources: RFC 791 for the option, and Documentation/networking/filter.rst of Linux.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

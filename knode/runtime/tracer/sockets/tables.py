@@ -3,8 +3,6 @@
 Source: proc_net(5); Documentation/networking/proc_net_tcp.rst.
 """
 
-from __future__ import annotations
-
 import socket
 import sys
 from functools import partial

@@ -4,8 +4,6 @@ An address has room for 108 bytes. A longer path of the machine is reached throu
 Source: unix(7).
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -8,8 +8,6 @@ part is, any number of DATA, END and a JSON object with the outcome. A part whos
 Irreversible: a draft is removed only if its lock is free.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import fcntl

@@ -4,8 +4,6 @@ Irreversible: the user's command replaces the PersistentVolume by its uid, if no
 arrived.
 """
 
-from __future__ import annotations
-
 import copy
 
 import orjson

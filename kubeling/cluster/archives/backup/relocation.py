@@ -3,8 +3,6 @@
 The API would refuse: a volume's node affinity and a pod's node are immutable. So the stopped store is edited.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path

@@ -5,8 +5,6 @@ The whole file is unpacked beside what exists. Only then is anything replaced, a
 Irreversible: nothing is deleted. The old store, keys and volumes are kept.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace

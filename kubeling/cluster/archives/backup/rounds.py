@@ -5,8 +5,6 @@ present with their id. A volume that is missing, torn or unlisted makes a backup
 nothing is deleted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

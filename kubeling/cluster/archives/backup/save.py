@@ -1,7 +1,5 @@
 """`kctl backup`: the keys, the store and the volumes of a cluster, in one file."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Irreversible: a volume's data are replaced once the whole archive has arrived, a
 The old data are kept.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

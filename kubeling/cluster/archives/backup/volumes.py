@@ -1,7 +1,5 @@
 """Transfers volumes between a backup and the nodes. The server is `knode.localvolumes.handlers`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Protocol
 
@@ -163,7 +161,7 @@ class Fleet:
             ):
                 try:
                     images = self._http.get(f'{NODES.path(name=name)}/proxy/images')['items']
-                except (Refused, Unreachable):
+                except Refused, Unreachable:
                     continue
                 names.update(tag for image in images if image['pinned'] for tag in image['tags'])
         return sorted(names)
@@ -233,7 +231,7 @@ def _told_by(node: str, outcome: Obj) -> Obj:
 def _result(data: bytes) -> Obj:
     try:
         return dict(orjson.loads(data))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         raise Unreachable('its response is malformed') from None
 
 

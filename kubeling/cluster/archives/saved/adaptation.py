@@ -1,7 +1,5 @@
 """Makes the objects of a saved cluster those of a new one: with its addresses, nodes, volume store and authority."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 `trees` runs this as root of a user namespace like the containers', where their files have the owners that they see.
 """
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import os

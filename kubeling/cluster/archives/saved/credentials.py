@@ -1,7 +1,5 @@
 """What the saved cluster's authority has left in objects: its certificate, and what it has signed."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import re

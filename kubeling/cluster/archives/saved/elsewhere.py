@@ -1,7 +1,5 @@
 """Brings the volumes of other machines into a saved cluster, whose copies run on one machine."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from functools import partial

@@ -9,8 +9,6 @@ The index comes last, so that a file is written in one pass and a truncated one 
 in parallel, or left out.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Unpacks the volumes, images and registry of a saved cluster into the directories of a new one."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator, Sequence
@@ -96,7 +94,7 @@ class SavedFiles:
             layer = Layer(chain, diff_id, image.chain[:number][::-1])
             write_state(self.env.disk, self._layer(chain, ids) / METADATA, asdict(layer), sync=False)
         fields = image.model_dump(exclude={'nodes'})
-        stored = StoredImage(**fields | {'config': ImageConfig(**fields['config'])})
+        stored = StoredImage(config=ImageConfig(**fields.pop('config')), **fields)
         try:
             references = [parse_reference(name) for name in (*image.tags, *image.digests)]
         except NodeError as e:

@@ -1,7 +1,5 @@
 """The part of the cluster's own registry that gets into a saved cluster."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -3,8 +3,6 @@
 The file may be a stranger's. So all that becomes a path, a flag or a line of a message has a pattern or a limit here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from functools import partial

@@ -1,7 +1,5 @@
 """Searches whole objects for the cluster's keys and certificates, also through base64 and gzip, as Helm uses them."""
 
-from __future__ import annotations
-
 import base64
 import re
 import zlib

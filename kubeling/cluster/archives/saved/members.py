@@ -1,7 +1,5 @@
 """Fills the store of a new cluster. This imports much, so `kubeling.cluster.archives.saved.start` does it in a fork."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from dataclasses import asdict

@@ -3,8 +3,6 @@
 Each is the length of its key and of its JSON, then both, as an API server stores them. Secrets are not encrypted.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 from collections.abc import Iterable, Iterator

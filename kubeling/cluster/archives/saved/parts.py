@@ -1,14 +1,12 @@
 """The parts of a saved cluster's file. Each is a zstd stream. The copier imports this, so it imports little."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os
 import zlib
 from collections.abc import Callable, Iterator
 from compression import zstd
-from typing import Any, BinaryIO, NamedTuple
+from typing import Any, BinaryIO, NamedTuple, cast
 
 READ_BYTES = 1 << 20
 THREADS_MAX = 4
@@ -34,7 +32,7 @@ def write(fd: int, produce: Callable[[BinaryIO], int]) -> Part:
     sink = _Sink(fd)
     threads = zstd.CompressionParameter.nb_workers
     with zstd.ZstdFile(sink, 'w', options={threads: min(os.cpu_count() or 0, THREADS_MAX, threads.bounds()[1])}) as out:
-        room = produce(out)
+        room = produce(cast('BinaryIO', out))
     return Part(at, os.lseek(fd, 0, os.SEEK_END) - at, sink.crc, room)
 
 
@@ -52,7 +50,7 @@ def reading(fd: int, part: Part) -> Iterator[BinaryIO]:
     """The content of a part. Raises Damaged, OSError."""
     try:
         with zstd.ZstdFile(_Source(fd, part)) as content:
-            yield content
+            yield cast('BinaryIO', content)
     except (zstd.ZstdError, EOFError) as e:
         raise Damaged(f'a part cannot be decompressed: {e}') from e
 

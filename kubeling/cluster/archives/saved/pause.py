@@ -1,25 +1,22 @@
 """Pauses pods (`knode.localvolumes.pause`) for a command, which a person may stop or kill at any time."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal
 from collections.abc import Callable, Collection
 from pathlib import Path
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from kcore.env import Env
 from knode.localvolumes.pause import POLL_S, PauseFailed, PodPause, resume_abandoned, users_of
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.forks import in_a_fork
 
-T = TypeVar('T')
 WAKE_S = 0.2
 """The period of a timer that interrupts blocking calls. A signal just before one would wait for its end."""
 
 
-def while_paused(nodes: Collection[Path], volumes: Collection[str], work: Callable[[], T], env: Env) -> T:
+def while_paused[T](nodes: Collection[Path], volumes: Collection[str], work: Callable[[], T], env: Env) -> T:
     """Do some work while the nodes' pods that have these volumes are stopped. Raises ClusterError, and what it raises.
 
     A child in a session of its own does it, so that pods do not wait for a command that gets Ctrl-Z or SIGSTOP.

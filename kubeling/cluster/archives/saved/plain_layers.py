@@ -3,8 +3,6 @@
 So a file that was saved with one sandbox starts with the other too.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterator

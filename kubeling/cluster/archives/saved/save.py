@@ -1,7 +1,5 @@
 """`kctl cluster save`: writes the objects, volumes and images of a cluster, which may be running, to one file."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

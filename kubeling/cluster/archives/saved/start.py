@@ -7,8 +7,6 @@ Irreversible: a start is undone only if the directory had no `cluster.json`, and
 are removed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import sys

@@ -1,7 +1,5 @@
 """Moves directory trees into a saved cluster's file and out of it, in child processes that run `copier`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The built-in store as the source or the target of a move."""
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 from collections.abc import AsyncIterator

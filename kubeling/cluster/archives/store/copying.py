@@ -1,7 +1,5 @@
 """Copy all objects from one `Storage` to another, and compare them one by one. Secrets stay encrypted."""
 
-from __future__ import annotations
-
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Collection, Sequence

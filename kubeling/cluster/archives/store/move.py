@@ -10,8 +10,6 @@ Irreversible: etcd's keys are erased only if a read shows that they are empty or
 and that no API server uses them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

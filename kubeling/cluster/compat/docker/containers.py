@@ -3,8 +3,6 @@
 Source: the Docker Engine API, ContainerInspect and NetworkInspect; the labels of kind's nodes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

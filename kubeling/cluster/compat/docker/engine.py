@@ -1,7 +1,5 @@
 """What the stand-in says of itself. Scripts compare these versions before they use a flag."""
 
-from __future__ import annotations
-
 import os
 
 import psutil

@@ -3,8 +3,6 @@
 Source: the manuals of ctr and crictl; kind's guide "Local Registry".
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

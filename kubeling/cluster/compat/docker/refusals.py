@@ -1,7 +1,5 @@
 """The commands of Docker that the stand-in lacks, with what to use in their place."""
 
-from __future__ import annotations
-
 from kclient.blocking.errors import CommandError
 
 AS_POD = 'run the image as a pod: `kind load docker-image IMAGE`, then `kubectl run`'

@@ -6,8 +6,6 @@ registries/<name>.d/pid, log       its process
 registries/<name>.d/registry/      its images, unless it has a directory of the user's
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Translates the flags of `docker run`, which starts only registries."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Sequence

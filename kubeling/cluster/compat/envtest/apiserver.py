@@ -1,7 +1,5 @@
 """envtest's `kube-apiserver`: turns upstream's flags into the settings of our API server, and runs it."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

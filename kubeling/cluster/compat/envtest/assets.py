@@ -1,7 +1,5 @@
 """The directory of programs that envtest runs, and the release that a Go project asks for."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """What `--with` adds to envtest's API server. It runs in the server's process, and so ends with it."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """envtest's `etcd`: one member of the store. Its data outlive a restart of the API server."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore import __version__, etcd, process

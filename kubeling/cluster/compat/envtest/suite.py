@@ -1,7 +1,5 @@
 """Ends a program together with the suite that has started it, also if that is killed."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

@@ -1,7 +1,5 @@
 """The values of `kctl envtest --with`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from kcore.tasks import BadSetting

@@ -3,8 +3,6 @@
 So each has a data directory of that name below the user's own.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

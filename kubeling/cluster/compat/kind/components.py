@@ -1,7 +1,5 @@
 """Turns the flags and the configuration of upstream's components into flags of ours."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """kind's configuration file, `kind.x-k8s.io/v1alpha4`. Like kind, it refuses unknown fields."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated, Any, Literal
 

@@ -3,8 +3,6 @@
 All nodes get them, and the files are read once. Source: containerd's manual, cri/registry.md and hosts.md.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import tomllib
@@ -111,7 +109,7 @@ class Registries:
     def _read_logins(self, file: Path) -> None:
         try:
             self._logins |= json.loads(files.read_argument_file(file)).get('auths', {})
-        except (ValueError, AttributeError, TypeError):
+        except ValueError, AttributeError, TypeError:
             raise ClusterError(f"extraMounts: {file} does not have the form of Docker's config.json.") from None
 
 

@@ -1,7 +1,5 @@
 """`kind create cluster`: start a local cluster as planned, and give its nodes their labels and taints."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Where `kind load docker-image` finds an image: in Docker or Podman, if the machine has one."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

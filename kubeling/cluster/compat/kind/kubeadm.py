@@ -1,7 +1,5 @@
 """What a configuration's patches for kubeadm ask of the cluster and its nodes. Every other field gets a warning."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence

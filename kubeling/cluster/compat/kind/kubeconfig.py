@@ -1,7 +1,5 @@
 """The entries `kind-NAME` in the user's kubeconfig. Those of another cluster, such as kind's own, are never changed."""
 
-from __future__ import annotations
-
 import os
 import sys
 from functools import partial

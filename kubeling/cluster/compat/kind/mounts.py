@@ -1,7 +1,5 @@
 """kind's `extraMounts` as mounts of the nodes. Pods see them, and components get the files that patches name."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path, PurePosixPath

@@ -3,8 +3,6 @@
 Differs: kind skips a patch for another version of kubeadm's API. Here it applies, since the release may be another too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Turns kind's configuration into the options of a local cluster. What has no equivalent is refused or named."""
 
-from __future__ import annotations
-
 import functools
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The release of Kubernetes that a node image of kind has."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

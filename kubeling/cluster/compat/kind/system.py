@@ -4,8 +4,6 @@ The workloads are real, so they can be awaited and restarted. Their pods have no
 log of the component that does its work. See `kcore.contracts.components.package_behind`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ The definitions of Gateway API and of snapshots are left out. Ours are abridged,
 replace them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ Their private addresses do not exist on the machine's network, so a node agent m
 Source: tunnelHTTPConnect in k8s.io/apiserver, pkg/server/egressselector.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

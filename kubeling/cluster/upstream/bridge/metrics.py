@@ -3,8 +3,6 @@
 Only the API server can connect, and it passes a request on only after it has authorized the user.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from aiohttp import web

@@ -1,7 +1,5 @@
 """The bridge's settings and its process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """A drawn case, and the placeholders in it for what differs between two servers: keys, uids, addresses and the time."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Plays the seeds of `twin access`. A seed draws a server's configuration, its objects, and CASES requests."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial

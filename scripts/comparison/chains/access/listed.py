@@ -1,7 +1,5 @@
 """The deliberate differences in authentication and authorization, each with its row in the manual."""
 
-from __future__ import annotations
-
 from scripts.comparison.chains.verdicts import ONLY_WE_ALLOW, ONLY_WE_REFUSE, Consequence, Listed
 
 _AGENT_READS = (

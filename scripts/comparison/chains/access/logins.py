@@ -1,7 +1,5 @@
 """Draws credentials: certificates, the headers of front proxies, and all kinds of tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The keys, certificates and uids of one server, which fill in the placeholders of a case."""
 
-from __future__ import annotations
-
 import base64
 import json
 import ssl

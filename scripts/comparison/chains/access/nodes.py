@@ -1,7 +1,5 @@
 """Draws pods with their volumes on two nodes, and the requests of those nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

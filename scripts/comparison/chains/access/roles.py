@@ -1,7 +1,5 @@
 """Draws roles and bindings, and what their users ask for: requests, reviews, impersonation and further roles."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from urllib.parse import urlencode

@@ -1,7 +1,5 @@
 """Sends cases to one server, plays its webhooks and issuers, and collects what is compared."""
 
-from __future__ import annotations
-
 import http.client
 import json
 import re
@@ -72,7 +70,7 @@ class Session:
             return self._exchange(connection, case, audit_id)
         try:
             return self._exchange(connection, case, audit_id)
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             return Answer(NO_HANDSHAKE, '')
         finally:
             connection.close()

@@ -1,7 +1,5 @@
 """Draws the configuration of a server. Even seeds use flags, and odd seeds the structured configuration files."""
 
-from __future__ import annotations
-
 from kcore.meta.objects import Obj
 from scripts.comparison.chains.access.case import ABSENT, PROVIDER
 from scripts.comparison.chains.access.material import Material

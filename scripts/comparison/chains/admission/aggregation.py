@@ -1,7 +1,5 @@
 """An aggregated API server, and the requests for it."""
 
-from __future__ import annotations
-
 from kcore.meta.objects import Obj
 from scripts.comparison.cases._objects import named
 from scripts.comparison.chains.admission.case import AdmissionCase

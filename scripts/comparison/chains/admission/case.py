@@ -1,7 +1,5 @@
 """A case of admission as plain data."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """`scripts/twin admission`: compares generated cases of admission, conversion and aggregation."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from scripts.comparison.chains.admission.listed import LISTED

@@ -1,7 +1,5 @@
 """The custom kinds that a webhook converts, and that webhook with its faults. `spec.size` of v1 is `amount` in v2."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from kcore.meta.objects import Obj

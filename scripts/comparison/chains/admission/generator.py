@@ -1,7 +1,5 @@
 """Makes the case of a seed."""
 
-from __future__ import annotations
-
 from scripts.comparison.chains.admission import aggregation, conversion, plugins, policies, webhooks
 from scripts.comparison.chains.admission.case import USERS, AdmissionCase
 from scripts.comparison.chains.admission.kinds import SAMPLES

@@ -1,7 +1,5 @@
 """The kinds that the cases write. `kinds.yaml` has their data, and explains the fields."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

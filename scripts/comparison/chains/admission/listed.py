@@ -1,7 +1,5 @@
 """The differences in admission that docs/reference/divergences.md lists."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any

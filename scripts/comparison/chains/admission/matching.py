@@ -1,7 +1,5 @@
 """Draws the rules, selectors and conditions of webhooks and policies. Most of them match the case's request."""
 
-from __future__ import annotations
-
 from kcore.meta.objects import Obj
 from scripts.comparison.chains.admission.requests import Target
 from scripts.comparison.chains.dice import Dice

@@ -1,7 +1,5 @@
 """Plays cases on one API server, and observes the response, the reviews, the stored objects and the audit event."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

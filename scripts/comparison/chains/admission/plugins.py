@@ -1,7 +1,5 @@
 """Draws what configures the built-in admission plugins in a namespace: LimitRanges, quotas and Pod Security."""
 
-from __future__ import annotations
-
 from scripts.comparison.cases._objects import named
 from scripts.comparison.chains.admission.case import AdmissionCase
 from scripts.comparison.chains.admission.kinds import Sample, creation

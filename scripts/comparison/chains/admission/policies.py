@@ -1,7 +1,5 @@
 """Draws admission policies. A case has at most one of each kind, because upstream runs them in a random order."""
 
-from __future__ import annotations
-
 from kcore.meta.objects import Obj
 from scripts.comparison.cases._objects import named
 from scripts.comparison.chains.admission import matching

@@ -1,7 +1,5 @@
 """Draws the request of a case, and the object that it finds."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from kcore.meta.objects import Obj

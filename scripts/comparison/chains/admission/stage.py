@@ -4,8 +4,6 @@ Upstream learns of those through informers. So after each change, a last webhook
 runs are repeated until they show it. An informer keeps the order, so all earlier changes are in force too.
 """
 
-from __future__ import annotations
-
 import base64
 import itertools
 from collections.abc import Callable, Sequence

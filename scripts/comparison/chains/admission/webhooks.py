@@ -1,7 +1,5 @@
 """Draws admission webhooks, and plays them."""
 
-from __future__ import annotations
-
 import base64
 import copy
 import json

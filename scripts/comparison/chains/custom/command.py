@@ -1,7 +1,5 @@
 """`scripts/twin custom`: compares generated histories of custom resources."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from scripts.comparison.chains.custom.listed import LISTED

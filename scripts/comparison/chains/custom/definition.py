@@ -1,7 +1,5 @@
 """The CustomResourceDefinition of one history, and its conversion webhook."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from kcore.meta.objects import Obj

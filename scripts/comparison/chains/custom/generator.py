@@ -1,7 +1,5 @@
 """Draws a history: a definition, the requests of several managers, and the operator's changes between them."""
 
-from __future__ import annotations
-
 import copy
 import json
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The differences in custom resources that docs/reference/divergences.md lists."""
 
-from __future__ import annotations
-
 from scripts.comparison.chains.admission.listed import ORDER_OF_CAUSES, STRUCTURES_AS_JSON
 from scripts.comparison.chains.verdicts import ONLY_WE_ALLOW, Consequence, Listed
 

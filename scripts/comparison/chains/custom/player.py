@@ -1,7 +1,5 @@
 """Plays histories on one API server, several at once. Each has its own group, and its own route of the provider."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import functools

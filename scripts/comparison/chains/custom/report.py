@@ -1,7 +1,5 @@
 """Judges histories step by step, and reports their differences and their shares."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Draws the schemas of fields as operators declare them, and values for them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj

@@ -1,7 +1,5 @@
 """Authentication in a local cluster: every pair of components proves its identity to the other."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 import ssl

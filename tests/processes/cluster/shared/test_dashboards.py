@@ -3,8 +3,6 @@
 The names are those in the mixin's `alerts/`, `rules/` and `dashboards/` at commit aa38e2b, without Windows.
 """
 
-from __future__ import annotations
-
 import re
 from fnmatch import fnmatch
 

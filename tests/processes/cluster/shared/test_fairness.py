@@ -1,7 +1,5 @@
 """A user floods the API server, and the cluster keeps working."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What the README tells a newcomer to type, with every kubectl found and with kctl."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

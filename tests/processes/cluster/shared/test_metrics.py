@@ -1,7 +1,5 @@
 """Figures from real processes, through node agent and API server, to `kubectl top` and the autoscaler."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """What docs/develop/adding-a.md tells a user to type works: a controller of one file, from an empty directory."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

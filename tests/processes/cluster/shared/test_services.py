@@ -1,7 +1,5 @@
 """Services on real processes: a rollout with `preStop` fails no request, and a killed agent only those in flight."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections import Counter

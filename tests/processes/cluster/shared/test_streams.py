@@ -3,8 +3,6 @@
 Old ones speak SPDY/3.1, new ones WebSocket; Python's speak channels. All of them meet the same processes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

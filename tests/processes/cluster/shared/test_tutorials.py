@@ -1,7 +1,5 @@
 """What tutorials do with nodes, the API and files, on a machine that has only `kctl`."""
 
-from __future__ import annotations
-
 import json
 import os
 import urllib.request

@@ -1,7 +1,5 @@
 """The scenarios of all files in this folder run at once."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.clusters import LocalCluster

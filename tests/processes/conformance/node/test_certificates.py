@@ -1,7 +1,5 @@
 """Upstream's conformance tests of trust bundles and certificates in pods. The signer is the manual's."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,8 +1,6 @@
 """Upstream's conformance tests of the node: ephemeral containers, and exec and logs over WebSockets."""
 # ruff: noqa: E501 — names of upstream's tests are kept whole, so that they can be searched for
 
-from __future__ import annotations
-
 import aiohttp
 import pytest
 

@@ -1,8 +1,6 @@
 """Upstream's conformance tests of the node: environment variables and commands of containers."""
 # ruff: noqa: E501 — names of upstream's tests are kept whole, so that they can be searched for
 
-from __future__ import annotations
-
 import asyncio
 import base64
 

@@ -1,7 +1,5 @@
 """Upstream's conformance tests of the node: lifecycle hooks and probes."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import aclosing
 from pathlib import Path

@@ -1,8 +1,6 @@
 """Upstream's conformance tests of the node: how pods start and end."""
 # ruff: noqa: E501 — names of upstream's tests are kept whole, so that they can be searched for
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.meta.gvk import NODES, PODS

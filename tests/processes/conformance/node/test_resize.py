@@ -1,8 +1,6 @@
 """Upstream's conformance tests of the node: resizes in place, and the generations of a pod."""
 # ruff: noqa: E501 — names of upstream's tests are kept whole, so that they can be searched for
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

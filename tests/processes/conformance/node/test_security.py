@@ -1,8 +1,6 @@
 """Upstream's conformance tests of the node: security contexts and sysctls."""
 # ruff: noqa: E501 — names of upstream's tests are kept whole, so that they can be searched for
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

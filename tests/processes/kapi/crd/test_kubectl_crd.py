@@ -1,7 +1,5 @@
 """Real kubectl with a custom resource against the API server as a process."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

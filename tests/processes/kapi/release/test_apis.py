@@ -1,7 +1,5 @@
 """A running cluster with and without its optional API groups."""
 
-from __future__ import annotations
-
 import pytest
 
 from kapi.release.apis import BUILT_IN, OPTIONAL_GROUPS

@@ -1,7 +1,5 @@
 """One suite for every storage driver and for the cache: each test takes `storage`, none knows which."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -1,7 +1,5 @@
 """What the storage suite does not cover of etcd: failures, logins, and other programs' keys."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal

@@ -1,7 +1,5 @@
 """The status of each store member, for the dashboard."""
 
-from __future__ import annotations
-
 import contextlib
 from urllib.parse import urlsplit
 

@@ -1,7 +1,5 @@
 """The version, the completion and the help that `kctl` prints."""
 
-from __future__ import annotations
-
 from kcore import KUBERNETES, __version__
 
 

@@ -1,7 +1,5 @@
 """The agent process against a real API server: pods run, survive kills of anything, and leave nothing behind."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

@@ -1,7 +1,5 @@
 """An agent process that serves Services and DNS, with and without the privilege for low ports."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -57,7 +55,7 @@ async def lookup(host: str, port: int, name: str) -> list[str]:
             async with asyncio.timeout(2):
                 await loop.sock_sendall(client, dns.message.make_query(name, 'A').to_wire())
                 answer = dns.message.from_wire(await loop.sock_recv(client, 4096))
-        except (OSError, TimeoutError):
+        except OSError, TimeoutError:
             return []
     return sorted(r.to_text() for s in answer.answer for r in s)
 

@@ -1,7 +1,5 @@
 """Servers raise a login shell's limit of open files, and a program of the machine in a pod gets the agent's."""
 
-from __future__ import annotations
-
 import resource
 from pathlib import Path
 

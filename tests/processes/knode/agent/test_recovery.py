@@ -1,7 +1,5 @@
 """A real agent whose files are damaged or gone: its pods keep their addresses and data, and none runs twice."""
 
-from __future__ import annotations
-
 import hashlib
 import random
 import shutil

@@ -1,7 +1,5 @@
 """`venv:` images: Python environments that a node builds from requirements."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

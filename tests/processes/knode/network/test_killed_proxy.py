@@ -1,7 +1,5 @@
 """What the programs of a relayed connection see when its agent is killed."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """How the real port of a traced pod's endpoint is found."""
 
-from __future__ import annotations
-
 import socket
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """The sockets of a traced pod beside the programs of its machine and of another host."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

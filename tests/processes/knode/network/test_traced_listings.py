@@ -1,7 +1,5 @@
 """What the usual programs list in a traced pod: its sockets, routes and interfaces, and none of the machine's."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,7 +1,5 @@
 """A traced pod's localhost is its own, although any user of the machine can dial and bind its real addresses."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

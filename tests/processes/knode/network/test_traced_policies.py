@@ -1,7 +1,5 @@
 """How denied traffic looks to a traced pod and to its clients. `containers/test_network.py` has the truth tables."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Functions that run in a child process as root of the containers' user namespace."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """User namespaces: what is found available, and what a process is after it has entered one."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

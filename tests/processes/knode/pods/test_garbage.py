@@ -5,8 +5,6 @@ All pods are made at once on one node; each row then looks at its own.
 
 # ruff: noqa: E501 — a table's rows
 
-from __future__ import annotations
-
 import asyncio
 import os
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Rates from readings; figures of real processes against psutil; the names that scrapers look for."""
 
-from __future__ import annotations
-
 import dataclasses
 import itertools
 import sys

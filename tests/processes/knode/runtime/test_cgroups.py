@@ -1,7 +1,5 @@
 """A pod in a real control group of this machine."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

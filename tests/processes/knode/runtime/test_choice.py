@@ -1,7 +1,5 @@
 """How a node chooses its sandbox, and what becomes of running pods when that changes."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The contract of runtime drivers: the same tests run against each of them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Real programs read their limits from plain files where there are no control groups."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The shim finds the container of an orphan by the mark in its environment."""
 
-from __future__ import annotations
-
 import subprocess
 
 from knode.node.linux import host

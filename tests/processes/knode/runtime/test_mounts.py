@@ -1,7 +1,5 @@
 """Volumes at their real mount paths, where the kernel allows."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Mounts of the machine's files in a node's root directory."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path

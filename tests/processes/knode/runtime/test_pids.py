@@ -3,8 +3,6 @@
 Tests that signal by name or to everybody do so after the same test has counted the processes that can be reached.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The process driver and its shim on real processes."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import resource

@@ -1,7 +1,5 @@
 """The printed remedies, run in a shell against an imitated system."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import shutil

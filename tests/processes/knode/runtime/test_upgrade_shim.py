@@ -1,7 +1,5 @@
 """Pods whose shims run the program of commit 7cb9d41, under today's driver."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

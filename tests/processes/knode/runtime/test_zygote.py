@@ -1,7 +1,5 @@
 """The start of the zygote."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

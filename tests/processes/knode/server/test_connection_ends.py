@@ -1,7 +1,5 @@
 """How the connections to a pod end: those of port-forward as with containerd, those of the API's proxy directly."""
 
-from __future__ import annotations
-
 import asyncio
 import struct
 from socket import SHUT_WR, create_connection, create_server

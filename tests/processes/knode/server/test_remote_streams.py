@@ -1,7 +1,5 @@
 """exec and port-forward as old and new clients speak them, with real processes; a small SPDY client plays kubectl."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """One script of requests with auth, which our store and etcd both answer."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Awaitable, Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The short form of the differential test."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.kstore.etcdapi.differential.__main__ import compare

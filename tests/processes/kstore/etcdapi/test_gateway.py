@@ -1,7 +1,5 @@
 """The JSON gateway gives etcd's answers, and both ways into the etcd API have etcd's limits."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

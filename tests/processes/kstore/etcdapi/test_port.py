@@ -1,7 +1,5 @@
 """A member's process imports only those parts of the etcd API that its clients use."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 

@@ -3,8 +3,6 @@
 Ids, ports, sizes and times are masked. `check perf` and `check datascale` take minutes, and are run by hand.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 import shlex

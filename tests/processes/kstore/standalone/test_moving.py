@@ -1,7 +1,5 @@
 """Data move from a real etcd to our store and back."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

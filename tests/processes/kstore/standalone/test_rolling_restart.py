@@ -1,7 +1,5 @@
 """The members of a store are restarted one at a time, while the real kube-apiserver writes to them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

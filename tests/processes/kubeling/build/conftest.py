@@ -1,7 +1,5 @@
 """Projects that the real `kctl image build` builds, and the images that result."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

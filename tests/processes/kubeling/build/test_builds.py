@@ -1,7 +1,5 @@
 """Real builds. Those with `ALL_IDS` must give the same image with one id and with tracing as they do for root."""
 
-from __future__ import annotations
-
 import errno
 import fcntl
 import gzip

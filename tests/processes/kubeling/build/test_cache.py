@@ -1,7 +1,5 @@
 """The cache never gives an old or a damaged result."""
 
-from __future__ import annotations
-
 import os
 from functools import partial
 from http.server import HTTPServer, SimpleHTTPRequestHandler

@@ -1,7 +1,5 @@
 """A build reads only its context, and warns of a cluster's keys in it."""
 
-from __future__ import annotations
-
 import gzip
 import os
 import shutil

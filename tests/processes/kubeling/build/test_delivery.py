@@ -1,7 +1,5 @@
 """Base images come from registries, and built images go to registries and directories."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

@@ -1,7 +1,5 @@
 """Real builds of Dockerfiles with odd values end in an image or a clear refusal."""
 
-from __future__ import annotations
-
 import os
 import random
 

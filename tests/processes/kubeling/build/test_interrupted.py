@@ -1,7 +1,5 @@
 """A build that fails or is killed leaves earlier files and the cache whole."""
 
-from __future__ import annotations
-
 import os
 import stat
 

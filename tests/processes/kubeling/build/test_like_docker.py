@@ -1,7 +1,5 @@
 """What Docker builds is built here with the same result, and an error names its cause."""
 
-from __future__ import annotations
-
 import base64
 import json
 import tarfile

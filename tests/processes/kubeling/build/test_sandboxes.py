@@ -1,7 +1,5 @@
 """The builder chooses a sandbox that the machine allows, and says what that gives up."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

@@ -1,7 +1,5 @@
 """What the commands make of a data directory: missing files, other people's files, and the configuration file."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

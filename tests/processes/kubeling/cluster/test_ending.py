@@ -1,7 +1,5 @@
 """What `down` waits for, and what `delete` deletes."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

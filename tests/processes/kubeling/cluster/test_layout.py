@@ -1,7 +1,5 @@
 """A second cluster cannot take the addresses of a running one."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

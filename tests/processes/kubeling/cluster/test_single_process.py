@@ -1,7 +1,5 @@
 """The supervisor and the process of `--single-process`, with components that only say what happens to them."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

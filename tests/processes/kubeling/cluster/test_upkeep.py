@@ -1,7 +1,5 @@
 """The supervisor's periodic work, and the fork in which it is done."""
 
-from __future__ import annotations
-
 import os
 import signal
 

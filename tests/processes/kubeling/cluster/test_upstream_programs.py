@@ -1,7 +1,5 @@
 """Which programs `--control-plane upstream` takes, and which settings it refuses. Scripts stand for the programs."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The finder installs of a chart what `helm install` leaves."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

@@ -1,7 +1,5 @@
 """`kctl test-operator` on the example operator with planted bugs."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Searches of an operator whose samples depend on each other, with habits that can hide a bug or feign one."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

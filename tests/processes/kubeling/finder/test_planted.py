@@ -1,7 +1,5 @@
 """Searches of an operator with planted bugs that need no fault, and of its correct twin."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Searches from Python, on small operators that use the client of the example."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

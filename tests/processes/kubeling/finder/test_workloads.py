@@ -1,7 +1,5 @@
 """Searches of an operator with workloads: pods that cannot start, claims that are in use, and a CronJob."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

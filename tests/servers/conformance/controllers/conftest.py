@@ -1,8 +1,6 @@
 """What conformance tests of controllers share: the real API server and a pretended node agent, in virtual time."""
 # ruff: noqa: F401, F811 — fixtures are imported and are parameters
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.meta.gvk import PODS

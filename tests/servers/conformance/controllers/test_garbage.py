@@ -4,8 +4,6 @@ Bodies are our own: what a test of upstream demands, said shorter.
 """
 # ruff: noqa: E501, PLR0917 — upstream's names are kept whole; fixtures are parameters
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -3,8 +3,6 @@
 Source: test/e2e/apps/job.go. An expected 0 is also met by an absent field.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.meta.objects import get_condition

@@ -1,7 +1,5 @@
 """Upstream's conformance tests of services and their endpoints that need controllers, but no data plane."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, ENDPOINTSLICES, NAMESPACES, SERVICES

@@ -4,8 +4,6 @@ Bodies are our own: what a test of upstream demands, said shorter.
 """
 # ruff: noqa: E501 — upstream's names are kept whole
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.errors import Forbidden

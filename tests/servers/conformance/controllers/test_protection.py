@@ -1,7 +1,5 @@
 """Upstream's conformance tests of deletions that wait: a namespace's content, and a VolumeAttributesClass."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES, PODS, SERVICEACCOUNTS, VOLUMEATTRIBUTESCLASSES

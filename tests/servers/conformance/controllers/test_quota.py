@@ -1,8 +1,6 @@
 """ResourceQuota: how usage follows the creation and deletion of objects, and which pods a scope counts."""
 # ruff: noqa: PLR0917 — fixtures are parameters
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.errors import Forbidden

@@ -1,7 +1,5 @@
 """The plugins that are on by default run on upstream's operations and answer in its words."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What the API server asks of those who write claims, and how it counts and dates devices."""
 
-from __future__ import annotations
-
 import pytest
 
 from kapi.admission.plugins.devices import ADMIN_LABEL, NODE_OF_TOKEN

@@ -1,7 +1,5 @@
 """Webhooks and policies from the directories that `--admission-control-config-file` names."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

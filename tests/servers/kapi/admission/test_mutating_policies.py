@@ -1,7 +1,5 @@
 """MutatingAdmissionPolicy: what CEL may change, and what happens when it goes wrong."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

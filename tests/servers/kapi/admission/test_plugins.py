@@ -1,7 +1,5 @@
 """The built-in plugins that shape or refuse pods, claims, nodes, owners and certificate requests."""
 
-from __future__ import annotations
-
 import base64
 from typing import Any
 

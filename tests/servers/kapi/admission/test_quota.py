@@ -1,7 +1,5 @@
 """ResourceQuota, exact: races within one server and across two, and what counts for what."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

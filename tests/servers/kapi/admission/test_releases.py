@@ -1,7 +1,5 @@
 """What each release changed in access and admission. One server of each release answers all questions."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What the API server keeps from tenants: programs of the machine, streams, external addresses, cached images."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.contracts.programs import HELLO, POD_NETWORK_ANNOTATION

@@ -1,7 +1,5 @@
 """The type checking of CEL as clients of the API server meet it."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

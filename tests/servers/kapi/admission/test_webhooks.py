@@ -1,7 +1,5 @@
 """Admission webhooks and policies in CEL, against a real HTTPS server."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from typing import Any

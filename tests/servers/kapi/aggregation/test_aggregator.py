@@ -1,7 +1,5 @@
 """Aggregated APIs: discovery, identity, availability. A sample server stands behind a Service."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import ssl

@@ -1,7 +1,5 @@
 """An APIService whose server is gone disturbs only its own group."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.informer import InformerSet

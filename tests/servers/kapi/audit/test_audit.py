@@ -1,7 +1,5 @@
 """The audit log: who did what, by policy, and never a secret."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

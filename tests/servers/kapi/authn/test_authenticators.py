@@ -1,7 +1,5 @@
 """Every authentication method on a real TLS socket, with the credentials that it must reject."""
 
-from __future__ import annotations
-
 import base64
 import ssl
 import time

@@ -1,7 +1,5 @@
 """Service account tokens: how they are issued, and every way in which one is invalid."""
 
-from __future__ import annotations
-
 import base64
 import datetime
 from types import SimpleNamespace

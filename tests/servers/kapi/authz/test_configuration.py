@@ -1,7 +1,5 @@
 """The order of the authorizers, several webhooks, and the reload of an AuthorizationConfiguration."""
 
-from __future__ import annotations
-
 import json
 import re
 import ssl

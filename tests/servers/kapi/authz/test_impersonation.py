@@ -1,7 +1,5 @@
 """Constrained impersonation through the API server, and in its audit log."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Nodes are kept apart: an agent sees and writes what belongs to its own pods."""
 
-from __future__ import annotations
-
 from importlib.resources import files
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Several versions, several API servers: what is stored once is seen everywhere in the version that was asked for."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import ssl

@@ -1,7 +1,5 @@
 """Custom resources through real sockets; names follow the conformance tests they stand for."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

@@ -1,7 +1,5 @@
 """A large definition is validated off the event loop, with the same outcome."""
 
-from __future__ import annotations
-
 import threading
 
 import orjson

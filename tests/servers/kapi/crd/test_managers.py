@@ -1,7 +1,5 @@
 """Field managers of several API versions, and of a schema that changes."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from itertools import count
 from typing import Any

@@ -1,7 +1,5 @@
 """A schema that was accepted can be used: no write crashes. `SCHEMA_SEEDS=200` draws more schemas."""
 
-from __future__ import annotations
-
 import os
 from random import Random
 

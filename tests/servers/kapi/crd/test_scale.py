@@ -1,7 +1,5 @@
 """The scale subresource of a custom resource, where its replicas are missing or no integer."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.kapi.crd.fixtures import definition

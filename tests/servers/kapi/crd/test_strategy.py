@@ -1,7 +1,5 @@
 """Edge cases of writes to custom resources: their status, their scale, and nulls."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.kapi.crd.schemas import STR, fields

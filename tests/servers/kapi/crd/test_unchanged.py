@@ -1,7 +1,5 @@
 """An update from 1 to true is a change, although Python takes the two for equal."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.kapi.crd.fixtures import CRDS

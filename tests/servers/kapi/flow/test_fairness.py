@@ -1,7 +1,5 @@
 """Priority levels on a running API server: the defaults, the headers, and a full level."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

@@ -1,7 +1,5 @@
 """The default FlowSchemas and priority levels, the Dangling condition, seats, and the debug dumps."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from types import SimpleNamespace

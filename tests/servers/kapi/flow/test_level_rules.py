@@ -1,7 +1,5 @@
 """What a PriorityLevelConfiguration and a FlowSchema may say."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

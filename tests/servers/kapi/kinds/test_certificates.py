@@ -1,7 +1,5 @@
 """ClusterTrustBundles and PodCertificateRequests in the API server."""
 
-from __future__ import annotations
-
 import base64
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace

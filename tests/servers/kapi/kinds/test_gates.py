@@ -1,7 +1,5 @@
 """Fields behind closed feature gates."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A request that takes a shortcut of validation gets the same answer as one that does not."""
 
-from __future__ import annotations
-
 import re
 from itertools import count
 

@@ -1,7 +1,5 @@
 """The first objects, when several servers make them at once."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from typing import Any

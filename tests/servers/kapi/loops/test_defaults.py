@@ -4,8 +4,6 @@ Those of 1.33 and 1.34 are from a running kube-apiserver. Those of 1.35 and 1.36
 of OpenShift's fork, without its additions.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import json

@@ -1,7 +1,5 @@
 """The series and caches of a deleted definition or APIService go with it. Time is virtual."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

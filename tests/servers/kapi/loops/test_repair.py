@@ -1,7 +1,5 @@
 """Claims of Service addresses that leaked, were lost, or are shared."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The pass that converts stored objects. `tests/servers/kcontrol/test_earlier_objects.py` has the controllers' side."""
 
-from __future__ import annotations
-
 import asyncio
 
 import orjson

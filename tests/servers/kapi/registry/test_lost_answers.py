@@ -1,7 +1,5 @@
 """What a client is told when the store applies a write, but its answer comes too late."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """The responses and the events with which an object is removed. They are those of kube-apiserver 1.33.4."""
 
-from __future__ import annotations
-
 import pytest
 
 PODS = '/api/v1/namespaces/default/pods'

@@ -1,7 +1,5 @@
 """Which fields a write through /status takes from the request, and which from the stored object."""
 
-from __future__ import annotations
-
 import pytest
 
 from kapi.admission.chain import AdmissionChain, Attributes, Plugin

@@ -1,7 +1,5 @@
 """What `kctl upgrade --check` is told about objects and clients."""
 
-from __future__ import annotations
-
 from kapi.release.clients import USES_MAX, DeprecatedUses
 from kcore.features.choice import CHECK_PATH, RELEASE_PATH
 from kcore.meta.gvk import PODS

@@ -1,7 +1,5 @@
 """A running server and its clients follow a change of the release."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Answers that 1.37 changed without a gate, and that the tables in `kinds/upstream/changes/` cannot state."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

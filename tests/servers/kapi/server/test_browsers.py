@@ -1,7 +1,5 @@
 """What the server and the gateway of `kctl dashboard` do for browsers. tests/processes/ui uses a real one."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Built-in objects yield to a chart or a manifest that brings the same ones, and return when those are deleted."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Create, read, update and delete through real sockets, as clients see it."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

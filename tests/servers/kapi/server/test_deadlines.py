@@ -1,7 +1,5 @@
 """The deadline of a request whose body never ends, or whose client has left."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from typing import Any

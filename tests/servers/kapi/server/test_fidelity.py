@@ -1,7 +1,5 @@
 """Small things by which a client could tell us from Kubernetes."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

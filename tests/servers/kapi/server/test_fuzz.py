@@ -1,7 +1,5 @@
 """Arbitrary paths, queries, headers and bodies: always an answer with a Status, never a 5xx of ours."""
 
-from __future__ import annotations
-
 import json
 import string
 from urllib.parse import quote

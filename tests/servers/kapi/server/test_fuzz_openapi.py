@@ -12,8 +12,6 @@ with `watch=true` are reported as timeouts, and any other report is a bug.
       --request-timeout 5
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 from urllib.parse import quote

@@ -1,7 +1,5 @@
 """The built-in definitions of Gateway API refuse what the specification forbids, and spare what is stored already."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import cache
 

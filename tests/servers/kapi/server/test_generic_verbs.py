@@ -1,7 +1,5 @@
 """Answers of the generic verbs, as Kubernetes 1.33.4 gives them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kclient.errors import Conflict, Invalid, from_status

@@ -1,7 +1,5 @@
 """The API server over HTTP/2, with httpx as its client, and with raw frames for a client that misbehaves."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

@@ -1,7 +1,5 @@
 """The requests of `kubectl delete`, in order, for an object that is replaced while the command begins to wait."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

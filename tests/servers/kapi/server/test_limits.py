@@ -1,7 +1,5 @@
 """Requests just past a limit get a refusal that names it, and what a client sends or reads costs bounded memory."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import http.client

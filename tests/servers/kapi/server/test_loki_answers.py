@@ -1,7 +1,5 @@
 """The forms in which the Loki API passes on what a node has found."""
 
-from __future__ import annotations
-
 from urllib.parse import urlencode
 
 import pytest

@@ -1,7 +1,5 @@
 """Labels of the request metrics. The expected values are those that kube-apiserver 1.33.4 exports."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 from typing import Any

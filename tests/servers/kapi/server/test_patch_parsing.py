@@ -1,7 +1,5 @@
 """How often the body of a patch is parsed."""
 
-from __future__ import annotations
-
 from typing import Any
 from unittest.mock import Mock, call
 

@@ -1,7 +1,5 @@
 """Roles, bindings, reviews and the admission that guards them, through the API."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

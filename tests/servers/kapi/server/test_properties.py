@@ -1,7 +1,5 @@
 """What holds for any sequence of writes and for every kind: versions, the two halves of an object, patches, storage."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

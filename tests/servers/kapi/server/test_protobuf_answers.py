@@ -1,7 +1,5 @@
 """Answers in protobuf: objects, lists, watches and errors, and when JSON is sent instead."""
 
-from __future__ import annotations
-
 import orjson
 
 from kapi.errors import Denied

@@ -1,7 +1,5 @@
 """Discovery, OpenAPI, health, content negotiation, limits, refusals."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

@@ -1,7 +1,5 @@
 """A web application behind `pods/proxy`: its redirects and links lead through the proxy again."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import socket

@@ -1,7 +1,5 @@
 """`pods/proxy` passes on how a server ends its response: a break, an early answer, a body that is left out."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import socket

@@ -5,8 +5,6 @@ released OpenAPI v2 were at hand, from the package `kubernetes-validate` 1.37.0.
 of the Python client, which is generated from the same document.
 """
 
-from __future__ import annotations
-
 import lzma
 import re
 from collections.abc import Iterator

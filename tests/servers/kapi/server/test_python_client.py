@@ -1,7 +1,5 @@
 """The official Python client reads what the server shows of the barest objects: its models refuse a missing number."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

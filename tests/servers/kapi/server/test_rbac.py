@@ -1,7 +1,5 @@
 """RBAC against a slow reference, and rule arithmetic."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Any

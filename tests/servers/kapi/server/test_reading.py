@@ -1,7 +1,5 @@
 """Lists, selectors, pages, Tables, watches."""
 
-from __future__ import annotations
-
 import asyncio
 import zlib
 from typing import Any

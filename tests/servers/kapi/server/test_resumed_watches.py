@@ -1,7 +1,5 @@
 """A watch delivers each change once, after whichever of its events and bookmarks the client resumes it."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -3,8 +3,6 @@
 No valid object has all fields, so validation and admission are off here. `tests/unit/kapi/kinds` tests the rules.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import orjson

@@ -1,7 +1,5 @@
 """Subresources: the example of docs/develop/adding-a.md, and the built-in ones that write a part of a pod."""
 
-from __future__ import annotations
-
 import re
 from types import ModuleType
 from typing import Any

@@ -1,7 +1,5 @@
 """A mistake in the server's settings is reported in a sentence that names the file or the flag."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Logs and streams, proxied to a node agent: here a small HTTPS server that plays one."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import ssl

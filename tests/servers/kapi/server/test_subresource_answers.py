@@ -1,7 +1,5 @@
 """Tables in both versions and of subresources, and writes to the subresources of a missing object."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kapi.kinds import KINDS

@@ -1,7 +1,5 @@
 """The routes that read and write YAML for the dashboard."""
 
-from __future__ import annotations
-
 import random
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """Several requests on one connection to a running API server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -1,7 +1,5 @@
 """metrics.k8s.io serves the node agents' figures. Small HTTPS servers play the agents here."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections.abc import AsyncIterator, Callable, Coroutine

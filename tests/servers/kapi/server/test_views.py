@@ -1,7 +1,5 @@
 """One object under two names (events.k8s.io and v1, autoscaling v1 and v2); what Tables and selectors say."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Streams and calls that wait for another server take nothing from other users, and end with their clients."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

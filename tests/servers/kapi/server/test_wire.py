@@ -1,7 +1,5 @@
 """What arrives on the wire, byte for byte: packed, chunked, cut short, garbled; never a 5xx, never a dead server."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import ssl
@@ -44,7 +42,7 @@ async def said(world, authority):
                 await writer.drain()
             async with asyncio.timeout(patience_s):
                 return await reader.read(ANSWER_BYTES_MAX)
-        except (ConnectionError, TimeoutError):
+        except ConnectionError, TimeoutError:
             return b''
         finally:
             writer.transport.abort()

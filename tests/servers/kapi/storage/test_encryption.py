@@ -1,7 +1,5 @@
 """Secrets at rest are sealed, and everything above the driver sees clear text."""
 
-from __future__ import annotations
-
 import base64
 from pathlib import Path
 from typing import Any

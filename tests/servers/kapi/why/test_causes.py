@@ -1,7 +1,5 @@
 """`kctl why` names the cause of a failed start, of a blocked connection and of a route that serves nothing."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

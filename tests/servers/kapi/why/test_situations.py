@@ -3,8 +3,6 @@
 Each test checks the text that `kctl why` prints.
 """
 
-from __future__ import annotations
-
 import base64
 import ssl
 from functools import partial

@@ -1,7 +1,5 @@
 """The autoscaler scales a Deployment through the real API."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from kcontrol.controllers.horizontalpodautoscaler import metrics

@@ -1,7 +1,5 @@
 """How many pods a PodDisruptionBudget expects, by the owners of its pods."""
 
-from __future__ import annotations
-
 import asyncio
 
 from kcontrol.kinds import PODDISRUPTIONBUDGETS, STATEFULSETS

@@ -1,7 +1,5 @@
 """Jobs: each completion is counted once, whatever crashes in between; policies, deadlines, end to end."""
 
-from __future__ import annotations
-
 import random
 from datetime import timedelta
 

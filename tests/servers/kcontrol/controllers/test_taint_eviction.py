@@ -1,7 +1,5 @@
 """Which pods of a tainted node are deleted, and which get an Event."""
 
-from __future__ import annotations
-
 import asyncio
 
 from kcore.meta.gvk import EVENTS, NODES, PODS

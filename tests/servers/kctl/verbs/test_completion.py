@@ -1,7 +1,5 @@
 """What the shell is offered for a word."""
 
-from __future__ import annotations
-
 import pytest
 from click.shell_completion import ShellComplete
 

@@ -1,7 +1,5 @@
 """Where `kctl port-forward` listens, and when it ends."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from contextlib import closing

@@ -1,7 +1,5 @@
 """kubectl's global flags that choose the server and the credentials. The table's rows cannot, for lack of TLS."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """What `kctl` sends, read by a server that keeps every request."""
 
-from __future__ import annotations
-
 import http.server
 import socket
 import ssl

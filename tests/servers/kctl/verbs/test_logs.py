@@ -1,7 +1,5 @@
 """`kctl logs` and the connection, against a small server that says what it was asked."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

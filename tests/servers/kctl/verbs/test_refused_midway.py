@@ -1,7 +1,5 @@
 """`drain` and `replace --force` of a user who is allowed only some of their steps."""
 
-from __future__ import annotations
-
 import json
 
 

@@ -1,7 +1,5 @@
 """A printed join token works at once. The API server of these tests has no controller manager."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 

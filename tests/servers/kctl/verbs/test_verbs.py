@@ -1,7 +1,5 @@
 """What `kctl` does unlike kubectl, or without it. like_kubectl/table.txt has all that the two share."""
 
-from __future__ import annotations
-
 import http.server
 from functools import partial
 

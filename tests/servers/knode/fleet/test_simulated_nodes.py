@@ -1,7 +1,5 @@
 """The node simulator with its own rights, against the real API server, controllers and scheduler in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections import Counter

@@ -1,7 +1,5 @@
 """The verdicts of scripts/soak pass on a healthy cluster and fail on a broken one."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 from unittest.mock import AsyncMock

@@ -1,7 +1,5 @@
 """The API server's client of the agents, on a connection that outlives its certificate."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The Node's status as the real API stores it."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.meta.gvk import NODES

@@ -1,7 +1,5 @@
 """What an agent does when the plugin of a DRA driver comes, goes, or reports on its devices."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from types import SimpleNamespace

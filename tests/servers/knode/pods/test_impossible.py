@@ -3,8 +3,6 @@
 The expected states are those of a kubelet 1.33.4 with containerd 1.6.20 and runc 1.1.5.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from kcore.meta.gvk import CONFIGMAPS, PODS

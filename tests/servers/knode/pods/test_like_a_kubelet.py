@@ -1,7 +1,5 @@
 """What clients see of a pod's life, where the agent could be quicker or kinder than a kubelet."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -1,7 +1,5 @@
 """What a node has to say about a pod never reaches another pod of that name, even on the same node."""
 
-from __future__ import annotations
-
 import asyncio
 
 from kclient.informer import Informer

@@ -1,7 +1,5 @@
 """An agent keeps nothing of a pod that has been deleted."""
 
-from __future__ import annotations
-
 import gc
 
 from kclient.events import _Known

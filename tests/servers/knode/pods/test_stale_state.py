@@ -1,7 +1,5 @@
 """The agent neither starts nor refuses a pod on the word of a checkpoint or of a cache that lags."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """A container whose start needs an answer of the API is tried again soon, and less often the longer none comes."""
 
-from __future__ import annotations
-
 import pytest
 
 from knode.pods.confinement import Confinement

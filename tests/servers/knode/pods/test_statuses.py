@@ -1,7 +1,5 @@
 """Pod statuses on the real API: new addresses, a refused status, and a late one."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Auth of the store: tokens, certificates, the native protocol and peers."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -1,7 +1,5 @@
 """A cluster's store admits its API servers, and nobody with another certificate, in every protocol."""
 
-from __future__ import annotations
-
 import ssl
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Locks and elections with several contenders."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

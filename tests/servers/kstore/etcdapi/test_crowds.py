@@ -1,7 +1,5 @@
 """Work on many watchers, leases or rows is spread over iterations of the event loop. The tests count it in each."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

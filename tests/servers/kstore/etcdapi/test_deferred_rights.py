@@ -1,7 +1,5 @@
 """A long range in a transaction that writes is read outside the state machine, and needs the same rights."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.network.grpc.status import GrpcError

@@ -1,7 +1,5 @@
 """etcd's KV and Lease services. What one member answers to one client is compared in test_differential.py."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

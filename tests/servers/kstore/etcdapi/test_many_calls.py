@@ -1,7 +1,5 @@
 """The etcd API with several watchers or reads at once, and with more than it has room for."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

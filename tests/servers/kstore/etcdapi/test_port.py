@@ -1,7 +1,5 @@
 """The client port of a member serves three protocols, and its pages for probes."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 

@@ -1,7 +1,5 @@
 """No request keeps a member from its heartbeats. The tests count the rows it visits in one event-loop iteration."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Iterator
 from dataclasses import replace

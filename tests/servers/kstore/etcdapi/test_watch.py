@@ -1,7 +1,5 @@
 """etcd's Watch service, where time, size or a slow client matter. The rest is in test_differential.py."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Seeded histories of bare cores under crashes, partitions, loss and membership changes; see the world's docstring."""
 
-from __future__ import annotations
-
 import pytest
 
 from kstore.raft.messages import Entry

@@ -1,7 +1,5 @@
 """Members with etcd's flags: founding, joining and leaving through etcd's API, their ports, and their directories."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import shutil

@@ -1,7 +1,5 @@
 """The snapshots and alarms of a running member, through etcd's API."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A member that is stopped fails no call: it hands over, sends its clients away, and answers what it has accepted."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

@@ -1,7 +1,5 @@
 """The report names the webhook or policy that refuses the writes of a cluster's components."""
 
-from __future__ import annotations
-
 import pytest
 
 from kubeling.cluster.reports.admission import refusals

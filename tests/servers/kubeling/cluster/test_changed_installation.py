@@ -1,7 +1,5 @@
 """What a cluster says when the installation from which it runs has gone."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from unittest.mock import Mock

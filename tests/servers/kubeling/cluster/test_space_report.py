@@ -1,7 +1,5 @@
 """A store without space is reported with the remedies that work for it."""
 
-from __future__ import annotations
-
 from kcore.env import Env
 from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.reports.space import shortages

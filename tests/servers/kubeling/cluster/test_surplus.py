@@ -1,7 +1,5 @@
 """A start with fewer nodes names the others, and the claims that only they can use."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.env import Env

@@ -1,7 +1,5 @@
 """Our own clients use their certificates where an API server refuses anonymous requests."""
 
-from __future__ import annotations
-
 import ssl
 
 import pytest

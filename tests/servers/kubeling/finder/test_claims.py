@@ -1,7 +1,5 @@
 """The deletion of a claim is lost data only while the claim is still needed."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Awaitable
 
 import pytest

@@ -1,7 +1,5 @@
 """Each reason for which a pod does not become ready is named, unless the user's script is the reason."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import AsyncIterator
 

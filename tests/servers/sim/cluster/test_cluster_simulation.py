@@ -1,7 +1,5 @@
 """A whole cluster goes on while a part of it hangs; `python -m tests.sim --only cluster` runs many more seeds."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

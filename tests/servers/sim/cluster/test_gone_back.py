@@ -1,7 +1,5 @@
 """All store members return from disk images, and every component finds to the older state. Time is virtual."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import ExitStack
 

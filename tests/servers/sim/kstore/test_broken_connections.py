@@ -1,7 +1,5 @@
 """The store's guarantees for a client whose connection breaks after each message of an exchange."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

@@ -1,7 +1,5 @@
 """Seeded histories with clients of both protocols; `python -m tests.sim --only etcdapi` runs many more."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.sim.kstore.etcdapi_world import simulate

@@ -1,7 +1,5 @@
 """Requests whose clients give up, in each place where one can wait, on virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Seeded histories in which members come and go; `python -m tests.sim --only members` runs many more."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Seeded histories of whole nodes; `python -m tests.sim` runs many more."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.sim.kstore.node_world import simulate

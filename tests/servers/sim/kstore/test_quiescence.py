@@ -1,7 +1,5 @@
 """An idle store on one machine is nearly silent, and a write still finds a new leader as fast, on virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """What each of the store's three protocols serves with and without a quorum, as docs/reference/guarantees.md says."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
@@ -94,7 +92,7 @@ class Gateway(Native):
 async def succeeds(call) -> bool:
     try:
         await asyncio.wait_for(call, PATIENCE_S)
-    except (TimeoutError, StoreError, GrpcError, Failed):
+    except TimeoutError, StoreError, GrpcError, Failed:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """Renewals at a leader that is being replaced, and renewals that have to wait, on virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """A client gets and keeps its connection on a starved machine or a long link, on virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Mutual exclusion, as docs/reference/guarantees.md states it, for a contender whose messages are slow."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """What deferring messages saves, and the delays that it may cause, on virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Seeded histories of whole members and clients; `python -m tests.sim --only store` runs many more."""
 
-from __future__ import annotations
-
 import asyncio
 from contextvars import Context
 from typing import Any

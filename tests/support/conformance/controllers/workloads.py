@@ -1,7 +1,5 @@
 """Builders of workloads, and what is done to them through their subresources."""
 
-from __future__ import annotations
-
 from kcore.meta.objects import Obj
 
 WORKLOADS = ('deployment', 'replicaset', 'replicationcontroller', 'gc')

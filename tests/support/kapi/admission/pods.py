@@ -1,7 +1,5 @@
 """Pods and namespace labels for the tests of admission plugins."""
 
-from __future__ import annotations
-
 from typing import Any
 
 CORE = '/api/v1/namespaces/default'

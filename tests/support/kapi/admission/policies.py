@@ -1,7 +1,5 @@
 """Builds the admission policies whose expressions are type-checked."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

@@ -1,7 +1,5 @@
 """An HTTPS server that plays an admission webhook, and the objects that configure admission."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import ssl

@@ -1,7 +1,5 @@
 """Fixtures: definitions as people write them, and a server that acts on them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -1,7 +1,5 @@
 """Draws odd schemas that a CustomResourceDefinition may still have, and values that fit them more or less."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Parts of the schemas of custom resources."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.features.gates import gates_of

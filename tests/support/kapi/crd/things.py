@@ -1,7 +1,5 @@
 """A custom resource with validation rules."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.meta.objects import Obj

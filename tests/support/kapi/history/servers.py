@@ -1,7 +1,5 @@
 """API servers in virtual time that share one store. They keep their histories in real files, and can be killed."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import shutil

@@ -1,7 +1,5 @@
 """Builds the settings of an API server."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kapi.config import ApiConfig

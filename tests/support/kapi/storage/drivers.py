@@ -1,7 +1,5 @@
 """Helpers that update and watch a storage driver."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from typing import Any

@@ -1,7 +1,5 @@
 """A cluster in which the tests of `kctl why` stage their situations, and short forms of manifests."""
 
-from __future__ import annotations
-
 from kubeling.testing import Cluster
 from kubeling.text.explanations import explanation_lines
 

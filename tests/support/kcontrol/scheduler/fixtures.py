@@ -1,7 +1,5 @@
 """Builders of pods and nodes, and a core with a clock that the test moves."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

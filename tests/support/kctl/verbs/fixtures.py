@@ -1,7 +1,5 @@
 """A real API server on memory:// in a thread, and `kctl` called in this process against it."""
 
-from __future__ import annotations
-
 import asyncio
 import io
 import sys

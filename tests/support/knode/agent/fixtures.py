@@ -1,7 +1,5 @@
 """Fixtures: an agent process with a real API server, and waits for its pods."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

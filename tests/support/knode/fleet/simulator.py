@@ -1,7 +1,5 @@
 """The node simulator beside a control plane on virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 

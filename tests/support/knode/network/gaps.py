@@ -1,7 +1,5 @@
 """Reads the gaps that a node has recorded, as a strict run does."""
 
-from __future__ import annotations
-
 from kcore.env import Env
 from kubeling.gaps import GapPolicy, GapReport
 

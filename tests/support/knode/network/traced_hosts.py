@@ -1,7 +1,5 @@
 """Traced pods without a cluster, on a machine in a network namespace that has a link to another host."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A program that runs Python code as a traced pod. Its arguments are a folder, the network's JSON, and the code."""
 
-from __future__ import annotations
-
 import json
 import os
 import sys

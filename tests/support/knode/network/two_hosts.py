@@ -1,7 +1,5 @@
 """A machine and a far host, as two network namespaces with a link between them."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 

@@ -1,7 +1,5 @@
 """Starts one container on a node whose driver runs nothing, and keeps what the driver and the API were told."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import SimpleNamespace

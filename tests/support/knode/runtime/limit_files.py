@@ -1,7 +1,5 @@
 """Runs a program in a container with limits."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 

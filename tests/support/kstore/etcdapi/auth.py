@@ -1,7 +1,5 @@
 """Requests and permissions of etcd's auth API."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from kcore.etcd.client import Client

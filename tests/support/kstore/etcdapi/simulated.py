@@ -1,7 +1,5 @@
 """Members with etcd's API on virtual time, for tests that wait, pause or partition."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import inspect

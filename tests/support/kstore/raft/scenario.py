@@ -11,8 +11,6 @@ flush I             send what the leader I has deferred
 status [I…] | log I
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 

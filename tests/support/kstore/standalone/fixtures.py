@@ -1,7 +1,5 @@
 """Members that are started with etcd's flags: ours as tasks of the test's process, etcd's as programs."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

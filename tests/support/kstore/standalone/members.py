@@ -1,7 +1,5 @@
 """Starts members of our store, and of etcd, from the same flags."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

@@ -1,7 +1,5 @@
 """Fills a store, and restores its snapshot."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Damages Dockerfiles at random."""
 
-from __future__ import annotations
-
 import random
 
 PIECES = [

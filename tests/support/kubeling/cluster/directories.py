@@ -1,7 +1,5 @@
 """A data directory, and `kctl` called in the test's process on an imitated machine."""
 
-from __future__ import annotations
-
 import os
 from ipaddress import IPv4Network
 from types import SimpleNamespace

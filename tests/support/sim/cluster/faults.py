@@ -1,7 +1,5 @@
 """The faults of a simulated cluster, and how a seed draws them."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from dataclasses import dataclass

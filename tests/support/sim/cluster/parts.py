@@ -1,7 +1,5 @@
 """The components of a simulated cluster. Each runs its real code on a host of its own."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import math

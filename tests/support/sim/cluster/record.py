@@ -1,7 +1,5 @@
 """All changes of a simulated cluster, read from the store itself, and the checks that need only them."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Clients that write, read and watch ConfigMaps, and compare what they get with the store's record."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

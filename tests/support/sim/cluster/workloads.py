@@ -1,7 +1,5 @@
 """The work of a simulated cluster: a Deployment that rolls, a StatefulSet that scales, and Jobs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

@@ -3,8 +3,6 @@
 A run starts some work, inflicts the faults of its seed, and then demands progress while some of them stay.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, ExitStack
@@ -51,7 +49,7 @@ class ClusterWorld:
         """A client for each API server, which never leaves it."""
         self.workloads = Workloads(self.client, self.record)
         self.writer = Writer(self.client, self.direct)
-        self._watchers = list(map(Watcher, self.direct, self.of_role('api')))
+        self._watchers = list(map(Watcher, self.direct, self.of_role('api'), strict=False))
         self._mirrors = list(map(Mirror, (self.client, *self.direct)))
         self._evicted: set[str] = set()
         self._pod_changes_seen = 0

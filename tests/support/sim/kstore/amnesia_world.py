@@ -5,8 +5,6 @@ may be lost. If they cannot have, Raft cannot save the writes. But then no two m
 and one that holds the writes must keep them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

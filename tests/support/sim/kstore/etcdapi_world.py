@@ -1,7 +1,5 @@
 """The world `store`, in which every second client speaks etcd's protocol. One history holds what all of them saw."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -157,7 +155,7 @@ class Watch:
             try:
                 async with self._connector.attempt(None) as client:
                     response = await self._read(client)
-            except (Timeout, Refused):
+            except Timeout, Refused:
                 self._stream = None
                 self._connector.close()
                 await asyncio.sleep(0.1)

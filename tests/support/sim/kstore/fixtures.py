@@ -1,7 +1,5 @@
 """Simulations say what went wrong by themselves: logs of a thousand virtual seconds would only cost time."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

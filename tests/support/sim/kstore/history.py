@@ -4,8 +4,6 @@ Moments are numbers from one counter, not seconds: many things happen at the sam
 to know which came first.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Any
 

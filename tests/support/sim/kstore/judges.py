@@ -1,7 +1,5 @@
 """The checkers of a store's history: each takes what was recorded and raises Violation; none knows any workload."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ Members are compared with each other entry by entry while they run (equal entrie
 revision), whatever restarts and snapshots lie in between, and with the history of the clients afterwards.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field

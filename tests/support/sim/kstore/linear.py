@@ -9,8 +9,6 @@ The model has a revision, keys with their versions, and leases. Every answer car
 revision it is true at, which leaves the search little to guess.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any

@@ -7,8 +7,6 @@ other members return, and must catch up without an election. At last a minority 
 Source: TigerBeetle's article "Simulation Testing For Liveness", as to the method.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -3,8 +3,6 @@
 A seed plays one of four acts, by its remainder.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

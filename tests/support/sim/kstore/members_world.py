@@ -4,8 +4,6 @@ The operator uses the client's calls, as `kctl` does, and repeats each until it 
 and an empty disk, at an address that a removed member may have had. At the end every address gets a voter.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

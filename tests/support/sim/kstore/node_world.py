@@ -5,8 +5,6 @@ and read through `read_index`; the checks: every state is a prefix of one sequen
 there twice without having been proposed twice, and a read sees everything that was acknowledged before it began.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -5,8 +5,6 @@ point on. The network loses, duplicates, delays and reorders, and is partitioned
 checkers (`RaftChecks`) look at every step; docs/develop/testing.md lists them.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Sequence

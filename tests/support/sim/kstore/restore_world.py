@@ -4,8 +4,6 @@ The majority is restored from a backup, by this release or as 0.5.0 did it, or i
 its writes, also when its members restart beside the old ones. No old member may serve its own history.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The base of the worlds that follow a script, whose details a seed draws."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Iterable

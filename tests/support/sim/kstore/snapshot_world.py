@@ -4,8 +4,6 @@ During the transfer, the clients write several times as much as the leader keeps
 members are slow, and some are paused or lose their connections meanwhile. All sizes are a thousandth of the real ones.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from dataclasses import replace

@@ -4,8 +4,6 @@ Even seeds have three members: the leader dies during the stall, and then the di
 stall lasts, and a partition leaves the leader only a quorum that includes the stalled follower.
 """
 
-from __future__ import annotations
-
 import asyncio
 
 from kcore.env.simulated.disk import LATENCY_S

@@ -5,8 +5,6 @@ backend of the tables are simulated. First comes a time of faults and work, then
 before long. What the history must satisfy is in `judges.py`; what the members did is written down by `ledger.py`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """Measures requests to a store on virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable
 

@@ -3,8 +3,6 @@
 Every value written is unique, so that its way can be followed. One client has one request under way at a time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -4,8 +4,6 @@ The network has no delay, but each watch lags by `WATCH_LAG_S`. So a cache is al
 The manager uses the first API server. The user and the agents use the second.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
@@ -219,7 +217,7 @@ class _Client(Client):
     cluster: Cluster
     watches: Watches
 
-    async def watch(self, r: Resource, *args: Any, **options: Any) -> AsyncGenerator[WatchEvent, None]:
+    async def watch(self, r: Resource, *args: Any, **options: Any) -> AsyncGenerator[WatchEvent]:
         self.watches.plurals.add(r.plural)
         async with aclosing(super().watch(r, *args, **options | {'timeout_s': WATCH_S})) as events:
             async for event in events:

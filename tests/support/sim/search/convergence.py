@@ -1,7 +1,5 @@
 """What a cluster must have reached some time after its last fault, judged by the stored objects and the machines."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from kcore.meta.objects import (

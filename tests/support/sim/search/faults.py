@@ -21,8 +21,6 @@ Each edit is tried alone, with `hold` and with `down`. Without an edit, `down` a
 begins or ends. A change that only reports a workload's status or a store's free space gets no fault.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """What truly happened in a run: the store's changes with their authors, and the machines' containers."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field

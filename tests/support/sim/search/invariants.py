@@ -14,8 +14,6 @@ Where the lines are drawn:
   by the controller, or of the set by the user, with a policy that the controller had acknowledged.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from datetime import timedelta

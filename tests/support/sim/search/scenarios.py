@@ -1,7 +1,5 @@
 """The scenarios of the search: what users ordinarily do. Together they reach each step that cannot be undone."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Any, NamedTuple

@@ -3,8 +3,6 @@
 So a trial pays only for what follows its fault, and needs no clean-up. Its name is `SCENARIO/CHANGE/FAULT`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import logging

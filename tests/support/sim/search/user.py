@@ -1,7 +1,5 @@
 """The user of a searched cluster: the steps of scenarios, and the edits that the search adds to them."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import suppress
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Which plugin is asked about what, and in which order."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The messages of Pod Security, and the flags that choose admission plugins."""
 
-from __future__ import annotations
-
 import re
 from types import SimpleNamespace
 from typing import Any

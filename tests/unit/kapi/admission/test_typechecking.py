@@ -1,7 +1,5 @@
 """Type checking of CEL: errors have cel-go's words, and correct expressions get none."""
 
-from __future__ import annotations
-
 import pytest
 
 from kapi.admission.typechecking import TypeChecking

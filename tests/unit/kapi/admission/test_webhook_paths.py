@@ -1,7 +1,5 @@
 """The path at which a webhook is called."""
 
-from __future__ import annotations
-
 import pytest
 
 from kapi.backends import Backend

@@ -1,7 +1,5 @@
 """The audit policy and the audit log's file, without a server."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

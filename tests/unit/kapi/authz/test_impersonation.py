@@ -1,7 +1,5 @@
 """Constrained impersonation: a right on the identity, and one on the request."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

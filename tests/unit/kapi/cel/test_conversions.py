@@ -1,7 +1,5 @@
 """Conversions of CEL, by the rules of its specification and of cel-go."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.cel.engine import Budget

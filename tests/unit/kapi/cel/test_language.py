@@ -1,7 +1,5 @@
 """The language and each library of Kubernetes 1.33: every expression passes the checker, and holds."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from itertools import product
 from random import Random

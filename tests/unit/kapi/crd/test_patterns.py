@@ -1,7 +1,5 @@
 """Patterns of definitions mean what they mean to Go."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What the releases after 1.33 changed for definitions and custom resources, each beside the release before."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

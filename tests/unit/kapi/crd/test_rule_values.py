@@ -1,7 +1,5 @@
 """What rules make of the values of a custom resource. The verdicts are those of kube-apiserver 1.33.4 and 1.34.3."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

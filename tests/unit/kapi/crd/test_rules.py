@@ -1,7 +1,5 @@
 """CEL rules, structural checks, ratcheting and columns, without a server."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The verdicts on definitions and on custom resources, without a server. The expected ones are those of 1.33.4."""
 
-from __future__ import annotations
-
 import re
 from copy import deepcopy
 from typing import Any

@@ -1,7 +1,5 @@
 """Seat borrowing: demand over time, and shares that keep their bounds and add up."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Fairness: a flood delays only itself, and each request reaches its priority level."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import Counter
 from collections.abc import Iterator

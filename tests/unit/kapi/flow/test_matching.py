@@ -1,7 +1,5 @@
 """How wide lists are, and which schema the requests of the cluster's own clients match."""
 
-from __future__ import annotations
-
 import pytest
 
 from kapi import requestinfo

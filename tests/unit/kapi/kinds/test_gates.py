@@ -1,7 +1,5 @@
 """The rules that drop or keep a gated field, without a server."""
 
-from __future__ import annotations
-
 import copy
 import itertools
 from typing import Any

@@ -1,7 +1,5 @@
 """Which expressions a policy may have, when it is new and when it was stored."""
 
-from __future__ import annotations
-
 import pytest
 
 from kapi.kinds.admissionregistration.validatingadmissionpolicy import KIND

@@ -1,7 +1,5 @@
 """The shortcuts of validation agree with the general rules."""
 
-from __future__ import annotations
-
 import random
 from itertools import product
 

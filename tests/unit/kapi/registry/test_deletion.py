@@ -1,7 +1,5 @@
 """What a DELETE does to an object that is being deleted already."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from typing import Any
 

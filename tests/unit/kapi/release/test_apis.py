@@ -1,7 +1,5 @@
 """`--runtime-config`, and the kinds that are served ahead of Kubernetes."""
 
-from __future__ import annotations
-
 import pytest
 
 from kapi.release.apis import served_kinds

@@ -1,7 +1,5 @@
 """The release as a property of the store, and what decides it."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import asdict
 

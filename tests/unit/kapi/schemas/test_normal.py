@@ -1,7 +1,5 @@
 """Objects take the form that a Go server writes, and the one-pass checks agree with the general walks."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import Any

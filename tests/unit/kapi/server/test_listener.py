@@ -1,7 +1,5 @@
 """The listener's limits: slow and surplus connections, and the order in which they are accepted and read."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

@@ -1,7 +1,5 @@
 """Properties of strategic merge patches and of applies, on random objects."""
 
-from __future__ import annotations
-
 import copy
 import json
 import random

@@ -1,7 +1,5 @@
 """The choice of an answer's format from the header Accept."""
 
-from __future__ import annotations
-
 import pytest
 
 from kapi.errors import NotAcceptable

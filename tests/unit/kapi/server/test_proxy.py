@@ -1,7 +1,5 @@
 """The rewriting of links in proxied pages."""
 
-from __future__ import annotations
-
 import gzip
 import zlib
 

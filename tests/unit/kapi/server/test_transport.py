@@ -1,7 +1,5 @@
 """The server's own TLS transport and request loop, on both event loops and beside aiohttp's."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """The message for a wrong URL of etcd, what a count or a list asks of it, and a write whose reply is lost."""
 
-from __future__ import annotations
-
 import pytest
 
 from kapi.storage.etcd.keyspace import KeyspaceState

@@ -1,7 +1,5 @@
 """What the watch cache remembers of the past, and how much of it."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 from typing import Any

@@ -1,7 +1,5 @@
 """Which runs an API server names as sharing its past."""
 
-from __future__ import annotations
-
 import orjson
 import pytest
 

@@ -1,7 +1,5 @@
 """Work that requests share: the read barrier, batches of writes, routed watches, and pages from the cache."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What `kctl why` reads from the status and the events of one container."""
 
-from __future__ import annotations
-
 import pytest
 
 from kapi.history.changes import Ref

@@ -1,7 +1,5 @@
 """What `kctl why` says about pods that suffer from sharing a machine."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

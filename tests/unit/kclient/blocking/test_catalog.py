@@ -1,7 +1,5 @@
 """The names by which a user may call a resource, as in kubectl."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.blocking.discovery import Catalog

@@ -1,7 +1,5 @@
 """The conditions of `kubectl wait --for`."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.blocking.conditions import parse_condition

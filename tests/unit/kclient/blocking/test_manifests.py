@@ -1,7 +1,5 @@
 """Reading manifests: what is accepted, and what the errors say."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from pathlib import PurePosixPath

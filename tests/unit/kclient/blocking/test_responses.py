@@ -1,7 +1,5 @@
 """The synchronous client's queries, and what it makes of statuses and streams."""
 
-from __future__ import annotations
-
 import http.server
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """Attaching volumes to nodes: rules that hold however pods come and go and nodes are looked at."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The autoscaler's arithmetic case by case, and its windows in virtual time."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace
 from unittest.mock import AsyncMock

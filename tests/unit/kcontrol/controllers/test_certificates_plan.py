@@ -1,7 +1,5 @@
 """Which node certificates are approved automatically, and what a signed certificate contains."""
 
-from __future__ import annotations
-
 import base64
 from datetime import UTC, datetime, timedelta
 

@@ -4,8 +4,6 @@ The rules are those of "Garbage Collection" and "Owners and Dependents" in Kuber
 docs/develop/irreversible-steps.md.
 """
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import nullcontext
 from dataclasses import replace

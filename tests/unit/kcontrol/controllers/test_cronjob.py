@@ -1,7 +1,5 @@
 """CronJobs in virtual time: a year across both changes of the clock, the three policies, missed times, history."""
 
-from __future__ import annotations
-
 import time
 from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo

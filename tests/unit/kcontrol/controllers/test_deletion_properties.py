@@ -1,7 +1,5 @@
 """Garbage collection and the end of a namespace: rules that hold in whatever order things are looked at."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The Progressing condition of a Deployment."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from kcontrol.controllers.deployment.status import plan_status, with_note

@@ -1,7 +1,5 @@
 """Endpoints of a Service: rules that hold for whatever pods it selects."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

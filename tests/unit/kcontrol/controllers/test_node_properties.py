@@ -1,7 +1,5 @@
 """Node lifecycle and pod garbage collection: rules that hold for whatever nodes and pods there are."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """DaemonSet, StatefulSet, budget and quota plans: golden steps, and rules that hold whatever the pods do."""
 
-from __future__ import annotations
-
 import random
 from datetime import UTC, datetime
 

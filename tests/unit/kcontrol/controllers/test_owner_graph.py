@@ -1,7 +1,5 @@
 """Which objects the garbage collector examines after a change, and when it breaks a cycle."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcontrol.controllers.gc import graph as g

@@ -1,7 +1,5 @@
 """Golden input → output of every plan (tests/golden/plans; KUBELING_GOLDEN=write regenerates), and their edge cases."""
 
-from __future__ import annotations
-
 import dataclasses
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """How a change of a Deployment's size is spread over its ReplicaSets during a rollout."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcontrol.controllers.deployment.history import DESIRED, MAX

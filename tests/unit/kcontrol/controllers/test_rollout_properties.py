@@ -1,7 +1,5 @@
 """A rollout under any lag, failure and change of size stays within its bounds and arrives."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from hypothesis import HealthCheck, given, settings

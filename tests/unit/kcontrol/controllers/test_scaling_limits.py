@@ -1,7 +1,5 @@
 """How fast an autoscaler may scale, and which pod an ordered StatefulSet gives up."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """Plans of the small controllers: golden answers, and rules that hold whatever happens."""
 
-from __future__ import annotations
-
 import base64
 import ipaddress
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Binding of claims, attachments and mirrored Endpoints as pure plans: golden files, and rules that always hold."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

@@ -1,7 +1,5 @@
 """Decisions as a whole: messages, assumptions, and that no node is ever over-committed."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

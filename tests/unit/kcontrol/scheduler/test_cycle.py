@@ -1,7 +1,5 @@
 """The running scheduler against a small API that loses answers and refuses bindings."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 

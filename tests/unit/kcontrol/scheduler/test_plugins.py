@@ -1,7 +1,5 @@
 """Each rule on one node: what passes, and the words of a rejection."""
 
-from __future__ import annotations
-
 import pytest
 
 TAINT = {'key': 'team', 'value': 'a', 'effect': 'NoSchedule'}

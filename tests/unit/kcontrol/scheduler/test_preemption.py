@@ -1,7 +1,5 @@
 """Which pods are preempted, and on which node."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcontrol.scheduler.core import Failure

@@ -1,7 +1,5 @@
 """The queue: who is next, who waits, what wakes them."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcontrol.scheduler.cache import Cache

@@ -1,7 +1,5 @@
 """Rules that look beyond one node: pod affinity, anti-affinity, topology spread."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcontrol.scheduler.tally import Question

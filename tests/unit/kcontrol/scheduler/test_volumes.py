@@ -1,7 +1,5 @@
 """Pods go where their data is, or can be; their claims are bound before they are."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

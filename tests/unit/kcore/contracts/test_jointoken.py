@@ -1,7 +1,5 @@
 """Tests of the signatures with which join tokens authenticate the cluster's description."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.contracts.jointoken import detached_signature, is_signed_by

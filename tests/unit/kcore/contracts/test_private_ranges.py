@@ -1,7 +1,5 @@
 """Ranges and published ports of a private cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 

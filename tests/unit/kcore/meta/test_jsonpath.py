@@ -1,7 +1,5 @@
 """JSONPaths. The results and failures of strict searches are those of kubectl 1.33."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

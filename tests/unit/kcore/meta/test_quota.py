@@ -1,7 +1,5 @@
 """The quota usage of pods and Services, as integers and as exact decimals."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 from typing import Any
 

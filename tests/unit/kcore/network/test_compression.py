@@ -28,7 +28,7 @@ def damaged(rng: random.Random, block: bytes) -> bytes:
 def outcome(decode, data):
     try:
         return [*decode(data)]
-    except (hpack.HPACKError, Violation):
+    except hpack.HPACKError, Violation:
         return None
 
 

@@ -1,7 +1,5 @@
 """Deadlines of many requests on one timer."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

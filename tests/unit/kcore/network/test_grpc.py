@@ -1,7 +1,5 @@
 """The gRPC client and server with each other, on a simulated network, and with damaged input."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import random

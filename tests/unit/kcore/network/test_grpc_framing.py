@@ -1,7 +1,5 @@
 """Seeded gRPC calls end as a model says, however their bytes are divided into frames and reads."""
 
-from __future__ import annotations
-
 import asyncio
 import gzip
 import random

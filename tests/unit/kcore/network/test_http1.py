@@ -1,7 +1,5 @@
 """The HTTP/1.1 server on a transport in memory."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 

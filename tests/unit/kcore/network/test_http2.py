@@ -1,7 +1,5 @@
 """The HTTP/2 server on a transport in memory: against the `h2` library as its client, and against floods."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Sequence

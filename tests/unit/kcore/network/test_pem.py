@@ -1,7 +1,5 @@
 """PEM blocks."""
 
-from __future__ import annotations
-
 import random
 
 from kcore.network import pem

@@ -1,7 +1,5 @@
 """Which calls go through a proxy."""
 
-from __future__ import annotations
-
 import pytest
 from yarl import URL
 

@@ -1,7 +1,5 @@
 """The ends of relayed connections on real sockets: each kind of relay delivers its data, and frees both sides."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Every server on aiohttp limits the bytes of a request's head, and mistakes nothing else for a head."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

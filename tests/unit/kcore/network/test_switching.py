@@ -1,7 +1,5 @@
 """Upgraded connections: buffers are bounded on both sides, and the first bytes after the 101 are not lost."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any

@@ -1,7 +1,5 @@
 """TLS identities follow their files: real handshakes on a socket of this machine."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

@@ -1,7 +1,5 @@
 """Certificates that Go accepts are accepted, and no others."""
 
-from __future__ import annotations
-
 import ssl
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """`kctl agent`: where it has its join token from, and which flags its node gets."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`kctl exec` on a connection that ends after each of its messages, and through a proxy."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Which file `kctl config` changes, and what it keeps. The table compares its output with kubectl's."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

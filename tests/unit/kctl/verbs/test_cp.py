@@ -1,7 +1,5 @@
 """`kctl cp` beside a container whose `tar` sends what it likes, or stops."""
 
-from __future__ import annotations
-
 import io
 import os
 import tarfile

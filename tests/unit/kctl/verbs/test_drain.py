@@ -1,7 +1,5 @@
 """The removal of a drain's pods, on virtual time, beside a server that answers as scripted."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """JSONPath templates. like_kubectl/table.txt compares some with kubectl itself."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.blocking import jsonpath

@@ -1,7 +1,5 @@
 """Columns, YAML, tables, durations, and the alignment of descriptions."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 

@@ -1,7 +1,5 @@
 """Which ports `kctl port-forward` is about."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.blocking.errors import CommandError

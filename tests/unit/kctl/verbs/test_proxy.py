@@ -1,7 +1,5 @@
 """The way of `kctl proxy` to its servers."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import asynccontextmanager, closing
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Which kubeconfig a command takes."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

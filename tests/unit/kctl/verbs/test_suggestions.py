@@ -1,7 +1,5 @@
 """The advice for words that are no command of `kctl`."""
 
-from __future__ import annotations
-
 import re
 
 import click

@@ -1,7 +1,5 @@
 """What `apply` sends, given what was applied last, what is wanted and what is live."""
 
-from __future__ import annotations
-
 import copy
 
 import pytest

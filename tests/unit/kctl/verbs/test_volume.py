@@ -1,7 +1,5 @@
 """`kctl volume rm` orders only those data deleted that nothing uses."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.blocking.errors import Refused

@@ -1,7 +1,5 @@
 """Which pod of a workload a verb takes."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """The grace periods of a node's shutdown by pod priority, as the settings give them."""
 
-from __future__ import annotations
-
 import pytest
 from pydantic import ValidationError
 

@@ -1,7 +1,5 @@
 """A node's directory that an earlier release has made in a team's folder."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

@@ -1,7 +1,5 @@
 """A pod that an agent of commit 7cb9d41 left running, as its checkpoint and its shim's state file describe it."""
 
-from __future__ import annotations
-
 import pytest
 
 from kapi.schemas import schema_for

@@ -4,8 +4,6 @@ Each is that of the pod `a` in the release's own `tests/processes/containers/tes
 Releases 0.2.1 to 0.5.0 store a claim alike. Release 0.6.0 adds the key `device`.
 """
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

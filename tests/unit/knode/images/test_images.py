@@ -1,7 +1,5 @@
 """Which image a name stands for, and which images the node lists."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import errno

@@ -1,7 +1,5 @@
 """A node removes a layer only if the records and leases of all nodes of its store are known, and none names it."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

@@ -1,7 +1,5 @@
 """The kubelet's layout of a node's logs."""
 
-from __future__ import annotations
-
 import os
 from types import SimpleNamespace
 

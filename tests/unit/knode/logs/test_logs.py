@@ -1,7 +1,5 @@
 """The CRI log format: written, rotated, read back."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """What an agent saves for a start without the API."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

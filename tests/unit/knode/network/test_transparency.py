@@ -1,7 +1,5 @@
 """A program cannot tell a connection through the proxy, or over the link to another machine, from a direct one."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """Pod addresses and the image catalogue."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

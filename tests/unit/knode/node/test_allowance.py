@@ -1,7 +1,5 @@
 """What a node may use inside control groups, which are folders here."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import psutil

@@ -1,7 +1,5 @@
 """From a node's declaration of devices to its ResourceSlices, and from a plugin's answer to a container's edits."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import random

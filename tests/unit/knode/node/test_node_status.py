@@ -1,7 +1,5 @@
 """The status of the Node object, and the events that its changes cause."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 from dataclasses import replace

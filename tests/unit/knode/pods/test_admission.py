@@ -1,7 +1,5 @@
 """Node admission: which pods a node refuses and with which message, and which pods a critical pod preempts."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.features.gates import gates_of

@@ -1,7 +1,5 @@
 """An agent that starts: what it does with the pods of its predecessor before and after the API has listed them."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """A pod that waits for an image starts when the image arrives, and not when its back-off ends."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

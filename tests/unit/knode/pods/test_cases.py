@@ -1,7 +1,5 @@
 """A strict run fails for a container that has relied on something that only Kubeling gives it, and for no other."""
 
-from __future__ import annotations
-
 import base64
 import os
 from dataclasses import replace

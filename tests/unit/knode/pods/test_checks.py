@@ -1,7 +1,5 @@
 """The outcomes and messages of single probes and hooks, and the hosts that they may dial."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """What the node refuses by the level of a pod's namespace and by `--machine-programs`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Each kind of container, together with each probe and restart policy, as Kubernetes' documentation describes them."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

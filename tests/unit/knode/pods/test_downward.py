@@ -1,7 +1,5 @@
 """The values of the downward API, and the variables of Services."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.api import Client

@@ -1,7 +1,5 @@
 """Variables from files in an emptyDir."""
 
-from __future__ import annotations
-
 import os
 import random
 

@@ -1,7 +1,5 @@
 """Expansion and the sources of environment variables."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

@@ -1,7 +1,5 @@
 """Files of /etc that tell a container of its pod."""
 
-from __future__ import annotations
-
 import pytest
 
 from knode.pods.volumes import etc

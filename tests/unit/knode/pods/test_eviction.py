@@ -1,7 +1,5 @@
 """Eviction: thresholds, conditions over virtual time, the choice of pods, and the messages."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

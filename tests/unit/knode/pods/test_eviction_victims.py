@@ -1,7 +1,5 @@
 """A shortage costs the pod that caused it, and no other. The pods are simulated, but their files are real."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """The gRPC probe, against a server that sends prepared frames."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

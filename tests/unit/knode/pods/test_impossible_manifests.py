@@ -1,7 +1,5 @@
 """Which manifests fail on Kubernetes with every image, each beside the nearest manifest that may run."""
 
-from __future__ import annotations
-
 import pytest
 
 from knode.pods import impossible

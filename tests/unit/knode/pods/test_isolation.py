@@ -1,7 +1,5 @@
 """Which namespaces a pod gets, what the node admits that it does not enforce, and whom its memory watchdog kills."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.contracts.gaps import Gap

@@ -1,7 +1,5 @@
 """How much time containers are given to end."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime, timedelta
 from types import SimpleNamespace

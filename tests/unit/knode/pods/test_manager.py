@@ -1,7 +1,5 @@
 """The node's pods in virtual time: room for critical pods, the order of a shutdown, times of restarts and ends."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 

@@ -1,7 +1,5 @@
 """Termination messages of containers."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

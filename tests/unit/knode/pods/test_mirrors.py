@@ -1,7 +1,5 @@
 """The mirror pods of static pods and of the cluster's components, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Which of a machine's nodes evicts a pod when all of them see the same shortage."""
 
-from __future__ import annotations
-
 import os
 from types import SimpleNamespace
 

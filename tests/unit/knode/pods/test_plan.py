@@ -1,7 +1,5 @@
 """Tables of the actions that `decide_actions` plans for a pod."""
 
-from __future__ import annotations
-
 import pytest
 
 from knode.pods.model import CloseSandbox, OpenSandbox, PodFailure, ProbeResults, Resize, Start, Stop, WaitingReason

@@ -1,7 +1,5 @@
 """Probes in virtual time: when they run, their results, and their events."""
 
-from __future__ import annotations
-
 import asyncio
 import dataclasses
 import os

@@ -1,7 +1,5 @@
 """Image pulls and their events, in virtual time, against a scripted registry."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import json

@@ -1,7 +1,5 @@
 """Resizes in place: what fits is granted, what does not waits or is impossible, and the pod says which."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

@@ -1,7 +1,5 @@
 """Tables of QoS classes, oom_score_adj, limits, and the containers that exceed a limit."""
 
-from __future__ import annotations
-
 import pytest
 
 from knode.pods.resources import limits_of, oom_score, pod_limits, qos_class, requests, rlimits

@@ -1,7 +1,5 @@
 """A container's own restart policy and rules, and the restart of all containers of a pod."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """A container that must not be restarted runs at most once, whatever becomes of its sandbox and its records."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

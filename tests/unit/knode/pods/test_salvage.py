@@ -1,7 +1,5 @@
 """The checkpoint that a node rebuilds for a pod whose own is damaged, and the files that an ended pod leaves."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """The sandbox that a driver is asked for, the events of one that cannot be opened, and what a new agent reads of it."""
 
-from __future__ import annotations
-
 import contextlib
 from dataclasses import replace
 from types import SimpleNamespace

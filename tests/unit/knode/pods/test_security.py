@@ -1,7 +1,5 @@
 """How a securityContext is applied with and without privilege, and when it is refused."""
 
-from __future__ import annotations
-
 import os
 
 import pytest

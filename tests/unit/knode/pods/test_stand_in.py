@@ -1,7 +1,5 @@
 """When a stand-in gets a writable layer, and what happens on a node that has no sandbox for one."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

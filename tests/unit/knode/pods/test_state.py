@@ -1,7 +1,5 @@
 """When a pod's checkpoint has to be written again, and how long its containers get to end."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Static pods: what a manifest becomes, and how its directory is followed."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 from datetime import UTC, datetime

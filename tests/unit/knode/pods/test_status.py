@@ -1,7 +1,5 @@
 """Phases and statuses as the API shows them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The API ends up with the pod status that this node reported, even when other writers change it."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 from typing import Any

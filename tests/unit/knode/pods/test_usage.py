@@ -1,7 +1,5 @@
 """The resource usage that a node measures, and how it shows it to metrics-server and to Prometheus."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Watches of mounted objects: shared, bounded, ended when nobody follows."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 

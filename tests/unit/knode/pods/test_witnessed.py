@@ -1,7 +1,5 @@
 """What a node takes from a pod's status when its own records know less."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The table of what a machine gives containers, and the command that would change it."""
 
-from __future__ import annotations
-
 import errno
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """The files of control groups: what is written for a limit, and what is read."""
 
-from __future__ import annotations
-
 import dataclasses
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The shim's rules for changing ids, beside the kernel's."""
 
-from __future__ import annotations
-
 import ctypes
 import errno
 import multiprocessing

@@ -1,7 +1,5 @@
 """The plain files that state a container's limits."""
 
-from __future__ import annotations
-
 import pytest
 
 from knode.runtime import limit_files

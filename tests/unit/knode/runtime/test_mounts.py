@@ -1,7 +1,5 @@
 """How a `subPath` is resolved and created inside its volume."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

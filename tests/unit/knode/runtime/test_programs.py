@@ -1,7 +1,5 @@
 """Which program stands for the image of a simulated container."""
 
-from __future__ import annotations
-
 from knode.runtime.scripts import SimulatedProgram, program_of
 
 

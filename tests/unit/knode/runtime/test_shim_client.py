@@ -1,7 +1,5 @@
 """The agent's connection to a shim, on the event loop of real processes."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

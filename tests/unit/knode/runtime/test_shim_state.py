@@ -1,7 +1,5 @@
 """Tests of the shim's state log, `shim.json`."""
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The tracer's table of system calls: its numbers, and the page that is made from it."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The tracer's tables about sockets grow with the open sockets, and not with the closed ones."""
 
-from __future__ import annotations
-
 from unittest import mock
 
 from knode.runtime.tracer.sockets import known

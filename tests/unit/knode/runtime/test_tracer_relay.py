@@ -1,7 +1,5 @@
 """A connection through a tracer's relay ends as a direct one does."""
 
-from __future__ import annotations
-
 import random
 import socket
 import threading

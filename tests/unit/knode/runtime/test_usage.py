@@ -1,7 +1,5 @@
 """The usage of a container that has no control group."""
 
-from __future__ import annotations
-
 from knode.node.linux import host
 from knode.runtime import usage
 from knode.runtime.driver import NS_PER_SECOND, ContainerRecord

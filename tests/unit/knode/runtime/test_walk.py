@@ -1,7 +1,5 @@
 """On a kernel without openat2, paths below a directory resolve as they do with it."""
 
-from __future__ import annotations
-
 import itertools
 import os
 

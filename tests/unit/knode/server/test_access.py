@@ -1,7 +1,5 @@
 """Who may use the node's server: certificates, tokens, and what the API server says about both."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock

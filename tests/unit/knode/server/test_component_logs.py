@@ -1,7 +1,5 @@
 """The log of a component's mirror pod is the part of the component's file that one run has written."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 

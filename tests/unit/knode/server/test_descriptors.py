@@ -1,7 +1,5 @@
 """Pipes and terminals are awaited without a thread."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 

@@ -1,7 +1,5 @@
 """Port forwarding to a pod on the machine's network, whose server listens only on the pod's address."""
 
-from __future__ import annotations
-
 import os
 import socket
 from dataclasses import replace

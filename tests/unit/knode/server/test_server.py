@@ -1,7 +1,5 @@
 """The agent's three listeners: the authenticated API, the read-only API, and the health endpoint."""
 
-from __future__ import annotations
-
 import sys
 from types import SimpleNamespace
 

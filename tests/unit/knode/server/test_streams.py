@@ -1,7 +1,5 @@
 """SPDY framing, exit statuses, and input that breaks off."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

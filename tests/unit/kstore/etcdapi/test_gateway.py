@@ -1,7 +1,5 @@
 """The JSON gateway of the etcd API, without a real etcd."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

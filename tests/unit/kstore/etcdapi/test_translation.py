@@ -1,7 +1,5 @@
 """Which of etcd's range requests are plain gets."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.etcd import messages as pb

@@ -1,7 +1,5 @@
 """`--rewrite` regenerates golden scenarios; it is known when this directory is named on the command line."""
 
-from __future__ import annotations
-
 import pytest
 
 

@@ -1,7 +1,5 @@
 """Membership changes: single rules, and every short sequence of changes against the overlap of majorities."""
 
-from __future__ import annotations
-
 from itertools import combinations, pairwise, product
 
 import pytest

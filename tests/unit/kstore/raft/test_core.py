@@ -1,7 +1,5 @@
 """Corner cases of the core that no scenario shows."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

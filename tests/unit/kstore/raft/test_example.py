@@ -1,7 +1,5 @@
 """The example of three Raft cores in memory."""
 
-from __future__ import annotations
-
 import re
 import runpy
 

@@ -1,7 +1,5 @@
 """Vote and commit arithmetic against a reference that enumerates every subset of voters."""
 
-from __future__ import annotations
-
 from itertools import combinations, product
 
 import pytest

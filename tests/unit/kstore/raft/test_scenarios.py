@@ -1,7 +1,5 @@
 """Golden scenarios: what the cores say in each situation, reviewed as text (`--rewrite` regenerates)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

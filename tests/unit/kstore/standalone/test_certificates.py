@@ -1,7 +1,5 @@
 """Whom the peer port of a member with etcd's flags accepts, shown by handshakes in memory."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 

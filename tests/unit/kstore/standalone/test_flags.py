@@ -1,7 +1,5 @@
 """etcd's flags, variables and file: each is followed, ignored with a warning, or refused by name."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

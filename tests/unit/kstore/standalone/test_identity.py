@@ -1,7 +1,5 @@
 """Who a member becomes at its first start, by what the other members answer."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.env import Env

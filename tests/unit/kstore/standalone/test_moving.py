@@ -1,7 +1,5 @@
 """Files of snapshots in etcd's format, whole and damaged."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import random

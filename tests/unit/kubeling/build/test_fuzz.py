@@ -1,7 +1,5 @@
 """No Dockerfile, .dockerignore or flag ends in an unexpected error. Nothing is pulled, pushed or downloaded."""
 
-from __future__ import annotations
-
 import os
 import random
 from contextlib import contextmanager, suppress

@@ -1,7 +1,5 @@
 """When the builder asks for base images and downloads, and what it keeps of them."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 import pytest

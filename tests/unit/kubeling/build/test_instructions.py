@@ -1,7 +1,5 @@
 """Forms of single instructions."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

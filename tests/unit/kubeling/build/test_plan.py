@@ -1,7 +1,5 @@
 """Dockerfiles are parsed and planned without running anything."""
 
-from __future__ import annotations
-
 import stat
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Which wires a fault hits, what ends it, and where none can be injected."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import random

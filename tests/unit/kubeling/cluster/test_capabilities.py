@@ -1,7 +1,5 @@
 """Tables of what machines give containers."""
 
-from __future__ import annotations
-
 import json
 
 from kcore.contracts.capabilities import CAPABILITIES_ANNOTATION

@@ -1,7 +1,5 @@
 """The decisions of `--in docker` that need no engine: the place, the shared files, the ports and the image."""
 
-from __future__ import annotations
-
 import importlib.metadata
 import shutil
 from pathlib import Path

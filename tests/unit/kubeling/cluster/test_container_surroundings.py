@@ -1,7 +1,5 @@
 """What the container of `--in docker` takes from the user's machine, and the options that each engine gets."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Damaged data directories and wrong options that the commands refuse before they start a process."""
 
-from __future__ import annotations
-
 import re
 import shutil
 from ipaddress import IPv4Network

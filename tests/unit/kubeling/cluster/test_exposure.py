@@ -1,7 +1,5 @@
 """A start warns if the file system does not keep the cluster's keys private."""
 
-from __future__ import annotations
-
 import pytest
 
 from kubeling.cluster.directory.exposure import open_keys

@@ -1,7 +1,5 @@
 """Components as tasks of one event loop."""
 
-from __future__ import annotations
-
 import asyncio
 
 import pytest

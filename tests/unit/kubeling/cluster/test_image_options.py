@@ -1,7 +1,5 @@
 """The values that the image options of a cluster take."""
 
-from __future__ import annotations
-
 import click
 import pytest
 

@@ -1,7 +1,5 @@
 """Shapes, ports and addresses of local clusters."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import socket

@@ -1,7 +1,5 @@
 """Merging a cluster into the user's own kubeconfig, and removing it again."""
 
-from __future__ import annotations
-
 import shutil
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Certificates that the cluster makes for itself."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import ssl

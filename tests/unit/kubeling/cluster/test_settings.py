@@ -1,7 +1,5 @@
 """All forms of a cluster's settings follow from one model."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """What the supervisor prepares before it forks, and in which order it starts the components."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import get_args

@@ -1,7 +1,5 @@
 """The periodic upkeep of a long-running cluster: certificate renewal, and checks of its directory."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The changes of fields that the finder takes from a sample and its schema."""
 
-from __future__ import annotations
-
 import copy
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The finder reads manifests as projects have them, and scenarios in three formats."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The finder's judgement of recorded runs: what is an alarm, what is masked, and which faults are planned."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path

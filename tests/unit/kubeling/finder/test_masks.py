@@ -1,7 +1,5 @@
 """Each rule that masks a difference hides a harmless case, and does not hide a bug that looks much like it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

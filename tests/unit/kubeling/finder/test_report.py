@@ -1,7 +1,5 @@
 """The forms of a search's report."""
 
-from __future__ import annotations
-
 import io
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The judgement of variations tells a correct operator from one with a bug that looks much like it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """An unready pod excuses a difference only if the operator may wait for it, and then it blocks the search."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

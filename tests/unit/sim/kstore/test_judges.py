@@ -1,7 +1,5 @@
 """The checkers of watches, leases and reads of the past, on records known to be wrong."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

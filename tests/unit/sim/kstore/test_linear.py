@@ -1,7 +1,5 @@
 """The checker of orders, on histories known to be good and known to be bad."""
 
-from __future__ import annotations
-
 from itertools import permutations
 from typing import Any
 

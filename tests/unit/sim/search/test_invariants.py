@@ -1,7 +1,5 @@
 """Each invariant of the search finds a made-up violation, and accepts the nearest history without one."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.sim.search import invariants

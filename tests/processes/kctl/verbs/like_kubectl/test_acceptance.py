@@ -1,7 +1,5 @@
 """`./scripts/twin kctl-scripts` tells a lack of `kctl` from a line that kubectl refuses too."""
 
-from __future__ import annotations
-
 import pytest
 
 from scripts.comparison.kctl import acceptance

@@ -1,7 +1,5 @@
 """`run` with -i, --attach and --rm, on a real node. kubectl passes the same tests."""
 
-from __future__ import annotations
-
 import os
 import pty
 import subprocess

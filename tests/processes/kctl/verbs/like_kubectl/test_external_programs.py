@@ -1,7 +1,5 @@
 """`diff -f` and `edit`, which run another program. kubectl passes the same tests."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

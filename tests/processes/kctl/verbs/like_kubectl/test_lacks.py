@@ -1,7 +1,5 @@
 """The list of what only kubectl has agrees with kubectl's help."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 

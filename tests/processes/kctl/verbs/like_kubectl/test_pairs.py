@@ -3,8 +3,6 @@
 `./scripts/twin kctl pairs` tries other seeds.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from scripts.comparison.kctl import applies

@@ -1,7 +1,5 @@
 """What passes `proxy` on its way to a server with TLS and a token. A test of both programs shows kubectl's rule."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """The command lines of table.txt do the same through `kctl` and through the real kubectl."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """`Cluster.kubectl` on a machine that has only `kctl`."""
 
-from __future__ import annotations
-
 import pytest
 
 from kubeling.testing import Cluster, CommandFailed, UsageError

@@ -1,7 +1,5 @@
 """Each line is stored once, and the store stays within its bounds."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

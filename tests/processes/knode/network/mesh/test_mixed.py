@@ -1,7 +1,5 @@
 """Two machines with kernel routes and one without root: each pod reaches the others by every path, and the ingress."""
 
-from __future__ import annotations
-
 import json
 import socket
 import sys

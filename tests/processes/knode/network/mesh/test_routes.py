@@ -1,7 +1,5 @@
 """Kernel routes between the pods of two machines. No agent relays here."""
 
-from __future__ import annotations
-
 import asyncio
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """Machines whose pods are traced have private addresses too."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Kernels that lack a part. The kernel refuses an expression of an unknown name just as one that was not built."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from ipaddress import IPv4Network

@@ -1,7 +1,5 @@
 """The kernel's policy rules without an agent, across agents, and at size."""
 
-from __future__ import annotations
-
 import asyncio
 from ipaddress import IPv4Network
 

@@ -1,7 +1,5 @@
 """What pods with their own networks can reach, apart from each other."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

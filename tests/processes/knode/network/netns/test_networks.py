@@ -1,7 +1,5 @@
 """Pods' own networks, with real namespaces: as root and as any user whom the kernel gives a user namespace."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

@@ -1,7 +1,5 @@
 """The network of a private node, with real namespaces."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os

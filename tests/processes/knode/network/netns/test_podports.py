@@ -1,7 +1,5 @@
 """The addresses of pods with networks of their own on the host's network."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ctypes

@@ -1,7 +1,5 @@
 """The clients of the cluster's registry: nodes, which read its files, and skopeo."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Moves of a stopped cluster: what is refused, and what a failure leaves behind."""
 
-from __future__ import annotations
-
 import asyncio
 from unittest.mock import AsyncMock
 

@@ -1,7 +1,5 @@
 """A start by `kctl kind` that fails."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from kubeling.cluster.compat.kind import clusters

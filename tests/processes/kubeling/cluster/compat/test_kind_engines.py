@@ -1,7 +1,5 @@
 """`kind load docker-image` with a script in place of Docker."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.blocking.errors import CommandError

@@ -1,7 +1,5 @@
 """Checks of table.txt itself, the list of command lines that `kctl` shares with kubectl."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import click

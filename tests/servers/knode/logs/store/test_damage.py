@@ -1,7 +1,5 @@
 """The log store under flipped bits and wrong clocks, and with the file of an older release."""
 
-from __future__ import annotations
-
 import lzma
 import random
 from dataclasses import replace

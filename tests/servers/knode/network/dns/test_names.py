@@ -1,7 +1,5 @@
 """Extra names, rewrites and stub domains, in the forms that users of kind and k3s write."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Pod certificates and trust bundles from the signer to the pod's files, in virtual time."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """What a node does for a CSI claim after its start and instead of it: expansion, and the limit of attachments."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The number of volumes that a CSI driver allows on its node may change."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.meta.gvk import CSIDRIVERS, CSINODES, NODES

@@ -1,7 +1,5 @@
 """What a CSI driver finds beside its mount points, and when a node asks it to unstage a volume."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

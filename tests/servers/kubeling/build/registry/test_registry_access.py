@@ -1,7 +1,5 @@
 """Who may use the cluster's registry."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

@@ -1,7 +1,5 @@
 """The ConfigMap in which tools look for the cluster's registry."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.contracts.registry import HOSTING_CONFIGMAP, HOSTING_KEY, HOSTING_NAMESPACE

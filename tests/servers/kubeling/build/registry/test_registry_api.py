@@ -1,7 +1,5 @@
 """The OCI distribution API of the cluster's registry, its limits, and what it cleans up."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -1,7 +1,5 @@
 """The routes by which the nodes of other machines read the registry's files."""
 
-from __future__ import annotations
-
 from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 from yarl import URL

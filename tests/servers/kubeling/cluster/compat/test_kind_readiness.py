@@ -1,7 +1,5 @@
 """What `kind create cluster` does once the components run."""
 
-from __future__ import annotations
-
 import asyncio
 import shutil
 

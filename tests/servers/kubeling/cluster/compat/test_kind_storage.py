@@ -1,7 +1,5 @@
 """The built-in provisioner under the name of kind's."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcontrol.kinds import STORAGECLASSES

@@ -1,7 +1,5 @@
 """The reference scheduler's scores and victims. Like `model.py`, it imports nothing from the product."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 from fractions import Fraction

@@ -8,8 +8,6 @@ Claims that wait for their first consumer, inline disks, devices, declared featu
 The suite checks 200 clusters.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 from collections import Counter

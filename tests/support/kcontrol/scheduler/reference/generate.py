@@ -1,7 +1,5 @@
 """Random API objects and profiles. The vocabulary is small, so that rules meet."""
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 

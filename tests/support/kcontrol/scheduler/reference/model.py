@@ -3,8 +3,6 @@
 It imports nothing from the product and keeps no state. A pod that is on a node has `spec.nodeName`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field, replace
 from functools import cache

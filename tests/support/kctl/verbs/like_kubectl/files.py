@@ -1,7 +1,5 @@
 """The files that the rows of table.txt name, many of them as editors and other systems save them."""
 
-from __future__ import annotations
-
 import codecs
 import json
 from pathlib import Path

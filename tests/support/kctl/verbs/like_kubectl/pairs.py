@@ -3,8 +3,6 @@
 Between the two, a third writer patches half of the objects.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Runs `proxy` of either program, and sends requests through it."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Iterator

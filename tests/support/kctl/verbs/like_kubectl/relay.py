@@ -1,7 +1,5 @@
 """A plain HTTP port in front of an API server, which records the requests that pass."""
 
-from __future__ import annotations
-
 import io
 import json
 import select

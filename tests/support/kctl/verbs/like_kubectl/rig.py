@@ -1,7 +1,5 @@
 """Runs a row of table.txt through one program, and reduces what happened to what both programs must share."""
 
-from __future__ import annotations
-
 import io
 import itertools
 import json

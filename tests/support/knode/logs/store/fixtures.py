@@ -1,7 +1,5 @@
 """A collector with its store on real files, fed by the shim's own log writer."""
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator
 from pathlib import Path
 

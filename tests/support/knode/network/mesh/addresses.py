@@ -1,7 +1,5 @@
 """The addresses of two machines and their pods."""
 
-from __future__ import annotations
-
 import os
 from ipaddress import IPv4Network
 

@@ -1,7 +1,5 @@
 """Fixtures: two agents' proxies in one process, joined by a real TLS link."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

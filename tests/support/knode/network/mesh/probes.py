@@ -1,7 +1,5 @@
 """Asks a pod on a simulated machine to probe other pods."""
 
-from __future__ import annotations
-
 import json
 import socket
 

@@ -1,7 +1,5 @@
 """Addresses of pods, and a server that echoes their datagrams."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 from typing import Any

@@ -3,8 +3,6 @@
 Run by path with the arguments of a process that keeps the namespaces, then `pod=FD`.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import sys

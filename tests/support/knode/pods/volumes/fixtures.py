@@ -1,7 +1,5 @@
 """A pod's volumes over objects that a test sets."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

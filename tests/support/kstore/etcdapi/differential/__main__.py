@@ -6,8 +6,6 @@ Large transactions follow, then leases over kill -9, then users and roles, also 
 The exit code is 1 at the first difference, because the states may differ from there on.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -4,8 +4,6 @@ It leaves out what etcd has made stricter since 3.4.23: nested transactions, pre
 leases. test_auth_script.py has those.
 """
 
-from __future__ import annotations
-
 import random
 
 from tests.support.kstore.etcdapi.differential.requests import Fields

@@ -1,7 +1,5 @@
 """Seeded transactions that read and write more than one event-loop iteration, or one result in the log, can hold."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

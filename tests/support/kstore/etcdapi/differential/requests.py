@@ -3,8 +3,6 @@
 It leaves out what docs/operate/kstore.md lists, and the requests that make etcd 3.4.23 or 3.5.1 panic.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """One server of the differential test, and its answers without what may differ."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import subprocess

@@ -1,7 +1,5 @@
 """The cluster's registry in the test's process, with a clock that the test moves, and a plain client."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, replace
 from datetime import timedelta

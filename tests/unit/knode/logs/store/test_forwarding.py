@@ -1,7 +1,5 @@
 """Forwarding to stand-ins for Elasticsearch's bulk API and Loki's push API."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

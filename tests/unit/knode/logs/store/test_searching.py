@@ -1,7 +1,5 @@
 """Searches in a store, compared with a plain pass over the written lines."""
 
-from __future__ import annotations
-
 import random
 import re
 import shutil

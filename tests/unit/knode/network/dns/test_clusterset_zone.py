@@ -1,7 +1,5 @@
 """Names below clusterset.local."""
 
-from __future__ import annotations
-
 import pytest
 
 from kclient.store import Store

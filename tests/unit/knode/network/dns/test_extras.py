@@ -1,7 +1,5 @@
 """The names that resolve only here are recorded as gaps, and no others."""
 
-from __future__ import annotations
-
 import pytest
 
 from kcore.contracts.gap_recorder import GapRecorder

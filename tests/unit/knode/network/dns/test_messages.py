@@ -1,7 +1,5 @@
 """Our frames of DNS messages, beside dnspython's."""
 
-from __future__ import annotations
-
 import random
 
 import dns.edns

@@ -1,7 +1,5 @@
 """The DNS server over the wire: cluster names, forwarded queries, and invalid messages."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """What names of the cluster mean, row by row of the DNS specification 1.1.0 and of CoreDNS' own tests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

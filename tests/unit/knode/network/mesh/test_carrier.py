@@ -1,7 +1,5 @@
 """Connections and flows between the proxies of two agents."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """An agent's port for other members of a federation, dialled by agents that this test plays."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

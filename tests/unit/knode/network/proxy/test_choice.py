@@ -1,7 +1,5 @@
 """Tests of the choice of a backend: at random, and by session affinity."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import pairwise
 from random import Random

@@ -1,7 +1,5 @@
 """What the proxy's planner promises, by examples and by properties against the rules written down a second time."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from random import Random

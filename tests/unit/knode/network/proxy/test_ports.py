@@ -1,7 +1,5 @@
 """Bytes through the proxy: real sockets on addresses of this test's own."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

@@ -1,7 +1,5 @@
 """The frontends of a node with a network of its own, and published ports."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The proxy's controller: how watched Services become listeners, and which events a failure to listen causes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """How many descriptors the proxy asks for, and what it makes of them."""
 
-from __future__ import annotations
-
 import resource
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The mounts that a container gets: of its volumes, of its devices, and those that the node adds."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

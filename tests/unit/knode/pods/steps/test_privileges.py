@@ -1,7 +1,5 @@
 """What a securityContext gives a container on each kind of node, and what is refused or announced instead."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The process that a container becomes: its command, variables, limits, names and neighbours."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a container gets for its `volumeDevices`, and which paths a `local` volume may have."""
 
-from __future__ import annotations
-
 import os
 import stat
 from types import SimpleNamespace

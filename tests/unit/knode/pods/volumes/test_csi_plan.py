@@ -1,7 +1,5 @@
 """What a CSI driver is asked, and how its replies are read."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import random

@@ -1,7 +1,5 @@
 """Which calls a CSI driver gets for a pod's volume, and what they carry. The field numbers are those of csi.proto."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from types import SimpleNamespace

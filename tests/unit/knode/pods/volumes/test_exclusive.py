@@ -1,7 +1,5 @@
 """Which pods a running pod with a ReadWriteOncePod claim keeps waiting on its node."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 

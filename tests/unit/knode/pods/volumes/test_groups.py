@@ -1,7 +1,5 @@
 """Which pod's `fsGroup` a `local` volume gets."""
 
-from __future__ import annotations
-
 import asyncio
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Volumes that must not reach a disk."""
 
-from __future__ import annotations
-
 import shutil
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """What a node decides about an `nfs` volume before it calls `mount`. `tests/guest/nfs.py` mounts real exports."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """The files of a volume are replaced atomically."""
 
-from __future__ import annotations
-
 import errno
 import os
 

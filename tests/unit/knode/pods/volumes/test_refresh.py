@@ -1,7 +1,5 @@
 """Volumes made of API objects are kept current."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Setting up the volumes of a pod: their types, modes, sub-paths and errors."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """What each type of volume makes of its source, and which sources it refuses."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -1,7 +1,5 @@
 """Which host paths are warned that the node does not show its pods' volumes."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

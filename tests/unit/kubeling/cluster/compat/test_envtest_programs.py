@@ -1,7 +1,5 @@
 """Which programs envtest gets, and how its `kube-apiserver` starts and ends."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

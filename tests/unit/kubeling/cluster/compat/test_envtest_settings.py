@@ -1,7 +1,5 @@
 """What `kctl envtest` writes, and what its `kube-apiserver` makes of upstream's flags."""
 
-from __future__ import annotations
-
 import random
 from pathlib import Path
 
@@ -126,6 +124,6 @@ def test_random_flags_are_refused_or_taken():
         flags = ['--' + ''.join(rng.choices(words, k=3)), ''.join(rng.choices(words, k=2))]
         try:
             taken += bool(apiserver.settings(Flags([*USUAL, *flags]), Path(), lambda _: None))
-        except (BadSetting, ValidationError):
+        except BadSetting, ValidationError:
             continue
     assert 0 < taken < 60

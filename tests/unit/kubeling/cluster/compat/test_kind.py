@@ -1,7 +1,5 @@
 """`kctl kind` without processes: its configuration file, the user's kubeconfig, and what it prints."""
 
-from __future__ import annotations
-
 import os
 import random
 from pathlib import Path

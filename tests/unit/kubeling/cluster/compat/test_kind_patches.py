@@ -1,7 +1,5 @@
 """The patches and mounts of kind's configuration, as far as the settings with which the components start."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

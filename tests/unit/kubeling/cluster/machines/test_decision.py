@@ -1,7 +1,5 @@
 """What `kctl server` and `kctl agent` do with each kind of data directory."""
 
-from __future__ import annotations
-
 from datetime import date
 from pathlib import Path
 

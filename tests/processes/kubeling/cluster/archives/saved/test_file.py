@@ -1,7 +1,5 @@
 """Unpacking the volumes and images of a saved cluster."""
 
-from __future__ import annotations
-
 import base64
 import os
 import stat

@@ -1,7 +1,5 @@
 """The owners of files on their way between root, one user id and a range."""
 
-from __future__ import annotations
-
 import os
 import stat
 import tarfile

@@ -1,7 +1,5 @@
 """Pods are stopped while their volumes are read, and go on whatever happens to the command."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """A cluster is made from a file and saved again, without ever running."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from pathlib import Path

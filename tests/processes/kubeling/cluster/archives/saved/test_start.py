@@ -1,7 +1,5 @@
 """Starts from a saved cluster that unpack its files for real pods."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

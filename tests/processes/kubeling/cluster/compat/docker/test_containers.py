@@ -1,7 +1,5 @@
 """Registries and nodes as containers, the refusals, and `kctl kind env`."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """The verbs for local images, which need no cluster."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Starts from a saved cluster that need no processes: the fixture, the options, and refusals."""
 
-from __future__ import annotations
-
 import base64
 from datetime import timedelta
 from ipaddress import IPv4Network

@@ -1,7 +1,5 @@
 """Files that `kctl cluster save` has not written: the stored example with changes."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """Unpacks the file of a saved cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from knode.node.linux.userns import UserIdMode

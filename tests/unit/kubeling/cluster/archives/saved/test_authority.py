@@ -1,7 +1,5 @@
 """The objects of a copy trust its new authority wherever they trusted the saved one."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

@@ -1,7 +1,5 @@
 """The file of a saved cluster: its stored version opens, and a damaged or hostile one is refused."""
 
-from __future__ import annotations
-
 import os
 import random
 import stat

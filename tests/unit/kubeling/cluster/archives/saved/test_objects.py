@@ -1,7 +1,5 @@
 """What becomes of the objects of a saved cluster in a copy, and which of them need the user's consent."""
 
-from __future__ import annotations
-
 import base64
 import json
 import random
