@@ -7,8 +7,6 @@ import itertools
 import multiprocessing.connection
 import resource
 import shutil
-import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -27,14 +25,13 @@ from kcore import tasks
 from kcore.env import Env
 from kcore.network.grpc.status import GrpcError
 from kcore.network.tls import ClientTls
-from kstore.client import StoreClient
 from kstore.errors import StoreError
 from kubeling.cluster.upstream.programs import version_of
+from kubeling.localstore.members import Member, Members, kill
 from scripts.lab import guard, progress
 from scripts.lab.etcd import EtcdMembers
 from scripts.lab.genuine import require_real_program
 from scripts.lab.upstream import SetupError
-from tests.support.ports import free_ports
 
 VALUE = b'x' * 256
 MEMBERS = 3
@@ -144,27 +141,28 @@ class Target:
 def kstore(members: int = MEMBERS, checkout: Path | None = None) -> Iterator[Target]:
     """A fresh store of `members` processes, with the code of this tree or of `checkout`."""
     with tempfile.TemporaryDirectory(prefix='bench-') as directory:
-        ports = free_ports(members)
-        peers = ','.join(f'{i}=127.0.0.1:{p}' for i, p in enumerate(ports, 1))
-        with _processes() as start:
-            for i, port in enumerate(ports, 1):
-                argv = [sys.executable, '-m', 'kstore', '--id', str(i), '--data-dir', f'{directory}/{i}']
-                start(
-                    [*argv, '--listen', f'127.0.0.1:{port}', '--peers', peers], Path(directory) / f'{i}.log', checkout
-                )
-            endpoints = [('127.0.0.1', p) for p in ports]
-            asyncio.run(_wait_for_kstore(endpoints))
-            yield Target('kubeling', endpoints, [p.pid for p in start.children], Path(directory), restart=start.again)
+        store = Members(Env.real(), Path(directory), members, cwd=checkout)
+        with _started('kubeling', store.members, store.start) as target:
+            asyncio.run(store.run(*store.members))  # a member that knows no leader would begin its watches in the past
+            yield target
 
 
-async def _wait_for_kstore(endpoints: Endpoints) -> None:
-    """Wait until every member knows the leader.
+@contextlib.contextmanager
+def _started(kind: str, members: Sequence[Member], start: Callable[[Member], None]) -> Iterator[Target]:
+    """Start the members of either store in the same way, so that both get the same share of the processors."""
+    last = members[-1]
 
-    One that does not keeps its clients, and begins their watches in the past.
-    """
-    for endpoint in endpoints:
-        async with StoreClient([endpoint], Env.real(), deadline_s=20.0) as client:
-            await client.put(b'ready', b'')
+    def restart() -> int:
+        kill(last)
+        start(last)
+        return last.pid
+
+    try:
+        for member in members:
+            start(member)
+        yield Target(kind, [m.address for m in members], [m.pid for m in members], last.root, restart=restart)
+    finally:
+        kill(*members)
 
 
 @contextlib.contextmanager
@@ -179,13 +177,10 @@ def kstore_as_etcd(members: int = MEMBERS) -> Iterator[Target]:
 def etcd(binary: str, members: int = MEMBERS) -> Iterator[Target]:
     """A fresh etcd of `members` processes, with its own defaults."""
     with tempfile.TemporaryDirectory(prefix='bench-') as directory:
-        cluster = EtcdMembers([binary, '--log-level=error'], Path(directory), members)
-        with _processes() as start:  # as for our store, so that both get the same share of the processors
-            for n in range(members):
-                start(cluster.argv(n), Path(directory) / f'{n}.log')
-            endpoints = [('127.0.0.1', port) for port in cluster.ports]
-            asyncio.run(_wait_for_etcd(endpoints))
-            yield Target('etcd', endpoints, [p.pid for p in start.children], Path(directory), restart=start.again)
+        store = EtcdMembers([binary, '--log-level=error'], Path(directory), members)
+        with _started('etcd', store.members, lambda member: member.start(store.argv(member.place))) as target:
+            asyncio.run(_wait_for_etcd(target.endpoints))
+            yield target
 
 
 async def _wait_for_etcd(endpoints: Endpoints) -> None:
@@ -208,35 +203,6 @@ def etcds(programs: Path | None = None) -> tuple[Side, ...]:
         return (Side(f'etcd {version_of(path)}', 'etcd', functools.partial(etcd, path)),)
     except SetupError as error:
         raise CannotRun(str(error)) from error
-
-
-class _Starter:
-    def __init__(self) -> None:
-        self.children: list[subprocess.Popen[bytes]] = []
-
-    def __call__(self, argv: Sequence[str], log: Path, cwd: Path | None = None) -> None:
-        self._last = (argv, log, cwd)
-        with log.open('ab') as out:
-            self.children.append(subprocess.Popen(argv, stdout=out, stderr=out, cwd=cwd, start_new_session=True))
-
-    def again(self) -> int:
-        """Kill the process that was started last, start it again, and return the new pid."""
-        self.children[-1].kill()
-        self.children.pop().wait()
-        self(*self._last)
-        return self.children[-1].pid
-
-
-@contextlib.contextmanager
-def _processes() -> Iterator[_Starter]:
-    starter = _Starter()
-    try:
-        yield starter
-    finally:
-        for child in starter.children:
-            child.kill()
-        for child in starter.children:
-            child.wait()
 
 
 Worker = Callable[[Target, dict[str, Any], Any], Any]

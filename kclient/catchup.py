@@ -4,13 +4,12 @@ import asyncio
 import math
 from typing import NoReturn
 
-import structlog
-
 from kclient.api import REQUEST_DEADLINE_S, Client, expect_success
 from kclient.errors import ClientError
 from kcore.contracts import catchup
+from kcore.loggers import LibraryLogger
 
-log = structlog.get_logger('kclient.catchup')
+log = LibraryLogger('kclient.catchup')
 
 POLL_S = 0.005
 """How often a component checks its progress while a question is open."""

@@ -18,18 +18,17 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import NoReturn
 
-import structlog
-
 from kclient.api import Client
 from kclient.errors import AlreadyExists, ClientError, Conflict, Deposed, NotFound
 from kcore.backoff import Backoff
 from kcore.env import Env
+from kcore.loggers import LibraryLogger
 from kcore.meta.gvk import LEASES
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import format_micro
 from kcore.tasks import causes, start_detached, stop
 
-log = structlog.get_logger('kclient.election')
+log = LibraryLogger('kclient.election')
 
 JITTER = 0.2
 """A candidate's retry period is lengthened by up to this fraction, so that candidates do not collide for ever."""

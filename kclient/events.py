@@ -17,17 +17,16 @@ from datetime import datetime
 from typing import Literal, NamedTuple, NoReturn
 from weakref import WeakKeyDictionary
 
-import structlog
-
 from kclient.api import Client
 from kclient.errors import AlreadyExists, ApiError, ClientError, Forbidden, NotFound
 from kcore.env import Env
+from kcore.loggers import LibraryLogger
 from kcore.meta.gvk import EVENTS
 from kcore.meta.objects import Obj, name_of, uid_of
 from kcore.meta.times import format_micro, format_time
 from kcore.tasks import start
 
-log = structlog.get_logger('kclient.events')
+log = LibraryLogger('kclient.events')
 
 QUEUE_MAX = 1_000
 """Events waiting to be sent; at the limit the newest is dropped and counted."""

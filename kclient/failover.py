@@ -11,13 +11,13 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any
 
 import aiohttp
-import structlog
 
 from kcore import tasks
+from kcore.loggers import LibraryLogger
 from kcore.network.deadlines import Deadline, Deadlines
 from kcore.network.shared_route import StreamResponse
 
-log = structlog.get_logger('kclient.failover')
+log = LibraryLogger('kclient.failover')
 
 TICK_S = 1.0
 """The interval at which a client looks whether its server has answered anything. A probe is late after as long.

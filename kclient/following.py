@@ -4,14 +4,13 @@ import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-import structlog
-
 from kclient.api import Client
 from kclient.errors import ClientError
 from kcore import tasks
 from kcore.backoff import Backoff
+from kcore.loggers import LibraryLogger
 
-log = structlog.get_logger('kclient.release')
+log = LibraryLogger('kclient.release')
 
 
 async def run_with_release(client: Client, work: Callable[[], Coroutine[Any, Any, object]]) -> None:

@@ -14,8 +14,6 @@ import contextlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, NoReturn
 
-import structlog
-
 from kclient.api import Client
 from kclient.continuity import Continuity
 from kclient.errors import BadRequest, ClientError, Expired, Invalid, NotFound, TooManyRequests
@@ -24,6 +22,7 @@ from kclient.reflector import Begin, Commit, Delete, List, Lost, Put, Reflector,
 from kclient.store import IndexFn, Store
 from kcore import routine
 from kcore.backoff import Backoff
+from kcore.loggers import LibraryLogger
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, key_of
 from kcore.meta.sharing import share
@@ -31,7 +30,7 @@ from kcore.pacing import run_in_slices
 from kcore.steps import Steps, at_once
 from kcore.tasks import start_restarting, stop
 
-log = structlog.get_logger('kclient.informer')
+log = LibraryLogger('kclient.informer')
 
 RELIST_BASE_S = 0.1
 RELIST_CAP_S = 5.0

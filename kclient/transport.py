@@ -16,7 +16,6 @@ from functools import partial
 from typing import NoReturn
 
 import aiohttp
-import structlog
 from multidict import CIMultiDict
 
 from kclient import causes
@@ -27,6 +26,7 @@ from kclient.proxies import proxy_for
 from kclient.servers import without_login
 from kcore.contracts.causes import CAUSE_HEADER
 from kcore.env import Env
+from kcore.loggers import LibraryLogger
 from kcore.network import http
 from kcore.network.deadlines import Deadline, Deadlines
 from kcore.network.dialer import Dialer
@@ -34,7 +34,7 @@ from kcore.network.route import ServerRoute, open_route
 from kcore.network.shared_route import SharedRoute
 from kcore.network.socks import add_socks
 
-log = structlog.get_logger('kclient.transport')
+log = LibraryLogger('kclient.transport')
 
 CONNECTIONS_MAX = 100
 """The most open connections in one pool; further requests wait."""

@@ -10,7 +10,6 @@ from functools import partial
 from itertools import count
 from typing import NoReturn
 
-import structlog
 from structlog.contextvars import bound_contextvars
 
 from kclient.api import Client
@@ -44,13 +43,14 @@ from kcore.contracts.gaps import outer_collection
 from kcore.contracts.pace import AGGREGATED_ROLE, AUTOSCALER, JOB, KUBERNETES_PACE, QUOTA, RETRY
 from kcore.crew import Crew
 from kcore.env import Env
+from kcore.loggers import LibraryLogger
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS, Resource
 from kcore.meta.objects import Obj, key_of, spec_of, status_of
 from kcore.pacing import Pacer, SharedPacer, run_in_slices
 from kcore.steps import Steps
 from kcore.tasks import start, start_essential, start_restarting
 
-log = structlog.get_logger('kcontrol')
+log = LibraryLogger('kcontrol')
 
 MANAGER = 'kube-controller-manager'
 REQUESTS_AT_ONCE = 64

@@ -32,8 +32,9 @@ import structlog
 
 from kcore.buckets import Buckets
 from kcore.env import RealClock
+from kcore.loggers import LibraryLogger
 
-log = structlog.get_logger('kcore.loop_delay')
+log = LibraryLogger('kcore.loop_delay')
 
 PERIOD_S = 0.01
 LONG_S = 0.25

@@ -22,12 +22,11 @@ import signal
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, NoReturn
 
-import structlog
-
 from kcore.backoff import Backoff
 from kcore.env import Env
+from kcore.loggers import LibraryLogger
 
-log = structlog.get_logger('kcore.tasks')
+log = LibraryLogger('kcore.tasks')
 
 EXIT_DAMAGED = os.EX_DATAERR
 CANCEL_AGAIN_S = 30.0

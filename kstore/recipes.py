@@ -18,14 +18,13 @@ import asyncio
 from collections.abc import AsyncIterator, Coroutine, Sequence
 from typing import Any, Self
 
-import structlog
-
+from kcore.loggers import LibraryLogger
 from kcore.tasks import start_detached, stop
 from kstore.client import StoreClient
 from kstore.errors import Compacted, StoreError
 from kstore.model import Do, KeyValue, RangeReply, Relation, SortOrder, SortTarget, Target, TxnReply, prefix_end
 
-log = structlog.get_logger('kstore.recipes')
+log = LibraryLogger('kstore.recipes')
 
 NEVER = (1 << 63) - 1
 """A revision that no key has."""

@@ -1,8 +1,8 @@
 """Kubeling's Python API. See `kctl help python-api`.
 
 `testing` runs a Kubernetes inside a test, `client` talks to any Kubernetes, `controller` declares and runs
-controllers, `finder` finds an operator's bugs, and `store` talks to the key-value store. All other modules and packages
-are internal.
+controllers, `finder` finds an operator's bugs, and `store` runs and talks to the key-value store. All other modules and
+packages are internal.
 """
 
 from importlib import import_module

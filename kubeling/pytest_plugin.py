@@ -1,4 +1,4 @@
-"""The pytest plugin: the fixtures `cluster`, `shared_cluster` and `local_cluster`, seeds, and async tests.
+"""The pytest plugin: the fixtures `cluster`, `shared_cluster`, `local_cluster` and `local_store`, seeds, async tests.
 
 It runs the async tests and fixtures that use a cluster on Kubeling's event loop, and leaves all others to
 pytest-asyncio or anyio. pytest loads this module in every run, so the cluster is imported at its first use.
@@ -146,7 +146,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
         return getattr(definition.func, '__module__', None) == __name__
 
     manager = getattr(session, '_fixturemanager', None)
-    for name in ('kubeling', 'local_cluster', 'cluster_options', 'cluster', 'shared_cluster'):
+    for name in ('kubeling', 'local_cluster', 'local_store', 'cluster_options', 'cluster', 'shared_cluster'):
         last_wins = getattr(manager, '_arg2fixturedefs', {}).get(name)
         first_wins = getattr(manager, '_arg2node2fixturedefs', {}).get(name, {}).get(session)
         for definitions, reverse in ((last_wins, True), (first_wins, False)):
@@ -187,6 +187,16 @@ def _kubeling_processes(pytestconfig: pytest.Config, kubeling_kubernetes: str) -
             )
         stack.enter_context(_guard(pytestconfig).with_local_cluster(made.kubeconfig))
         yield made
+
+
+@pytest.fixture
+def local_store(request: pytest.FixtureRequest) -> Iterator[Any]:
+    """A new `kubeling.store.LocalStore` for this test. An indirect parameter is a dict of its arguments."""
+    from kubeling.store import LocalStore  # noqa: PLC0415
+
+    store = LocalStore(**getattr(request, 'param', {}))
+    with store as blocking:
+        yield store if inspect.iscoroutinefunction(inspect.unwrap(request.function)) else blocking
 
 
 def _file(config: pytest.Config) -> dict[str, Any]:
@@ -332,6 +342,20 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, o
 
     runner.run(end())
     return result
+
+
+@_hook(specname='pytest_pyfunc_call')
+def pytest_pyfunc_call_with_store(pyfuncitem: pytest.Function) -> bool | None:
+    """Run an async test of `local_store` in real time, unless pytest-asyncio, anyio or a cluster has taken it."""
+    __tracebackhide__ = True
+    store = pyfuncitem.funcargs.get('local_store')
+    if type(store).__module__ != 'kubeling.localstore.store' or not inspect.iscoroutinefunction(pyfuncitem.obj):
+        return None
+    import asyncio  # noqa: PLC0415
+
+    names = inspect.signature(pyfuncitem.obj).parameters.keys() & pyfuncitem.funcargs.keys()
+    asyncio.run(pyfuncitem.obj(**{name: pyfuncitem.funcargs[name] for name in names}))
+    return True
 
 
 @_hook(wrapper=True, tryfirst=True)

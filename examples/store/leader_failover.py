@@ -1,48 +1,19 @@
 """Put, watch and hold a lease on a store of three members, while its leader is killed.
 
-    python examples/store/leader_failover.py [PORT PORT PORT]
+    python examples/store/leader_failover.py
 
-Each member is a process on 127.0.0.1, with its data in a temporary directory. The client finds the new leader and
-resumes the watch by itself, so nothing here handles the failure.
+The client finds the new leader and resumes the watch by itself, so nothing here handles the failure.
+The program fails if its lease is lost.
 """
 
 import asyncio
-import signal
-import subprocess
 import sys
-import tempfile
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
 
-from kcore import log
-from kcore.env import Env
-from kstore.client import StoreClient, WatchStream, prefix_end
+from kubeling.store import LocalStore, Session, StoreClient, WatchStream, prefix_end
 
-HOST = '127.0.0.1'
-PORTS = (7001, 7002, 7003)
-TTL_S = 3
+TTL_S = 5
 DEADLINE_S = 30
-"""How long a call may take. The first one waits for the members to start."""
-
-
-@contextmanager
-def running_members(ports: list[int]) -> Iterator[dict[int, subprocess.Popen[bytes]]]:
-    """Start a member on each port. They print only errors."""
-    addresses = {member_id: f'{HOST}:{port}' for member_id, port in enumerate(ports, 1)}
-    peers = ','.join(f'{member_id}={address}' for member_id, address in addresses.items())
-    members = {}
-    with tempfile.TemporaryDirectory() as data, ExitStack() as stack:
-        for member_id, address in addresses.items():
-            flags = [f'--id={member_id}', f'--data-dir={data}/{member_id}', f'--listen={address}', f'--peers={peers}']
-            argv = [sys.executable, '-m', 'kstore', *flags, '--log-level=error']
-            members[member_id] = stack.enter_context(subprocess.Popen(argv))  # noqa: S603 — our own program
-            stack.callback(members[member_id].kill)
-        yield members
-
-
-async def keep_alive(client: StoreClient, lease: int) -> None:
-    while await client.lease_keepalive(lease):  # noqa: ASYNC110 — the sleep paces the renewals
-        await asyncio.sleep(TTL_S / 3)
+"""How long a call may take, also on a busy machine."""
 
 
 async def print_until_deletion(watch: WatchStream) -> None:
@@ -53,29 +24,34 @@ async def print_until_deletion(watch: WatchStream) -> None:
                 return
 
 
-async def main(ports: list[int]) -> None:
-    client = StoreClient([(HOST, port) for port in ports], Env.real(), deadline_s=DEADLINE_S)
-    with running_members(ports) as members:
-        async with client, client.watch(b'/', prefix_end(b'/')) as watch, asyncio.TaskGroup() as tasks:
-            tasks.create_task(print_until_deletion(watch))
-            lease = await client.lease_grant(TTL_S)
-            renewals = tasks.create_task(keep_alive(client, lease))
-            await client.put(b'/lock', b'mine', lease=lease)
-            await client.put(b'/before', b'1')
+async def hold_through_a_failover(store: LocalStore, client: StoreClient) -> bool:
+    """Return whether the lease has lasted."""
+    async with Session(client, TTL_S) as session:  # it renews the lease, and revokes it at the end
+        await client.put(b'/lock', b'mine', lease=session.lease)
+        await client.put(b'/before', b'1')
 
-            leader = (await client.status())['leader']
-            print(f'killing the leader, member {leader}')
-            members[leader].send_signal(signal.SIGKILL)
-            await client.put(b'/after', b'2')
-            print(f'the new leader is member {(await client.status())["leader"]}')
+        leader = await store.leader()
+        print(f'killing the leader, member {leader}')
+        await store.kill(leader)
+        await client.put(b'/after', b'2')
+        print(f'the new leader is member {await store.leader()}')
 
-            await asyncio.sleep(TTL_S + 1)
-            held = await client.lease_ttl(lease)
-            print(f'after more than its TTL, the lease still has the keys {held.keys}')
-            renewals.cancel()
-            print('without renewals, it expires')
+        await asyncio.sleep(TTL_S + 1)
+        keys = (await client.lease_ttl(session.lease)).keys
+        print(f'after more than its TTL, the lease has the keys {keys}')
+        return keys == [b'/lock']
 
 
-if __name__ == '__main__':
-    log.setup('example', level='error')
-    asyncio.run(main([int(port) for port in sys.argv[1:] or PORTS]))
+async def main() -> bool:
+    async with (
+        LocalStore() as store,
+        store.client(deadline_s=DEADLINE_S) as client,
+        client.watch(b'/', prefix_end(b'/')) as watch,
+        asyncio.TaskGroup() as tasks,
+    ):
+        tasks.create_task(print_until_deletion(watch))
+        return await hold_through_a_failover(store, client)
+
+
+if __name__ == '__main__' and not asyncio.run(main()):
+    sys.exit('the lease was lost')

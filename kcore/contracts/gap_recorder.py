@@ -4,16 +4,15 @@ import hashlib
 from dataclasses import replace
 from pathlib import Path
 
-import structlog
-
 from kcore.contracts import gaps
 from kcore.contracts.components import package_behind
 from kcore.contracts.gaps import CASES_KEPT, PODS_KEPT, Gap, Occurrence
 from kcore.env import Env
+from kcore.loggers import LibraryLogger
 from kcore.meta.objects import Obj, key_of
 from kcore.statefile import Damaged
 
-log = structlog.get_logger('kcore.gaps')
+log = LibraryLogger('kcore.gaps')
 
 
 class GapRecorder:

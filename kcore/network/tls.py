@@ -12,14 +12,13 @@ import ssl
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-import structlog
-
 from kcore.env import Env
+from kcore.loggers import LibraryLogger
 from kcore.tasks import BadSetting
 
 ClientTls = Callable[[], ssl.SSLContext] | None
 """Returns the TLS context for each new connection, or None for clear text."""
-log = structlog.get_logger('kcore.tls')
+log = LibraryLogger('kcore.tls')
 
 
 class BadCertificate(BadSetting):

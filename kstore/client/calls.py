@@ -13,9 +13,8 @@ from collections.abc import Coroutine, Sequence
 from dataclasses import dataclass
 from typing import Any, Self, cast
 
-import structlog
-
 from kcore.env import Env
+from kcore.loggers import LibraryLogger
 from kcore.network.tls import ClientTls
 from kcore.tasks import start_detached, stop
 from kstore.client.connector import SILENCE_S, Connector, Hooks
@@ -29,11 +28,12 @@ from kstore.errors import (
     Stopped,
     StoreError,
     Timeout,
+    Unreachable,
     from_wire,
 )
 from kstore.wire import WRITE, Op, frame, pack
 
-log = structlog.get_logger('kstore.client')
+log = LibraryLogger('kstore.client')
 
 INFLIGHT_MAX = 2_048
 """Unanswered requests of one client; further callers wait for one of them."""
@@ -199,6 +199,8 @@ class Calls:
 
     def unavailable(self) -> StoreError:
         """The error for a call whose deadline passed without any answer."""
+        if not self._tasks:
+            return Unreachable('the client was not started: use it in an `async with` block')
         if self._connector.link is None or not self._connector.link.up:
             return self._connector.unreachable()
         return Timeout(f'no answer within {self.deadline_s:g} s')

@@ -13,18 +13,17 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, NoReturn
 
-import structlog
-
 from kcore import tasks
 from kcore.env import Env
 from kcore.ip import is_loopback, join_address, split_address
+from kcore.loggers import LibraryLogger
 from kcore.network.tls import ClientTls
 from kstore.client.dialer import STEP_TIMEOUT_S, Dialer, Endpoint, Reached
 from kstore.client.link import ClientLink
 from kstore.errors import StoreError, Unreachable
 from kstore.wire import Op
 
-log = structlog.get_logger('kstore.client')
+log = LibraryLogger('kstore.client')
 
 SILENCE_S = 0.75
 """How long a connection may at first stay silent after a request before it is given up.
@@ -97,7 +96,7 @@ class Connector:
 
     def unreachable(self) -> Unreachable:
         names = ', '.join(join_address(host, port) for host, port in self.endpoints)
-        why = f': {self._dialer.problem}' if self._dialer.problem else ''
+        why = f': {problem}' if (problem := self._dialer.problem) else ''
         return Unreachable(f'no member of the store answers at {names}{why}')
 
     @property

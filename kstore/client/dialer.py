@@ -8,23 +8,23 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-import structlog
-
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.ip import join_address, split_address
+from kcore.loggers import LibraryLogger
 from kcore.network.tls import BadCertificate, ClientTls, trouble
 from kcore.tasks import set_within, start_detached, stop
 from kstore.client.link import ClientLink
 from kstore.errors import StoreError
 from kstore.wire import Op, cluster_id
 
-log = structlog.get_logger('kstore.client')
+log = LibraryLogger('kstore.client')
 
 HEAD_START_S = 0.25
 """How long an attempt to connect runs alone, before the next member is tried too. RFC 8305 recommends this."""
 STEP_TIMEOUT_S = 4.0
 """The longest wait for a member's hello, and for each answer after it."""
+WANTS_TLS = 'it closes the connection at once, as a store does that wants TLS, and this client has no certificate'
 
 Endpoint = tuple[str, int]
 
@@ -62,8 +62,14 @@ class Dialer:
         self._tls = tls
         self._cluster = cluster
         self._asks_status = asks_status
-        self.problem = ''
+        self._problem = ''
+        self._hung_up: set[Endpoint] = set()
+        """The members that accepted the last attempt, in clear text, and closed it without a word."""
+
+    @property
+    def problem(self) -> str:
         """The certificate or the foreign cluster behind a failure since the last connection, if any."""
+        return self._problem or (WANTS_TLS if self._hung_up else '')
 
     async def first(self, endpoints: Sequence[Endpoint], *, serving: bool = False) -> Reached:
         """Try the endpoints again and again, and return the first that answers.
@@ -96,7 +102,8 @@ class Dialer:
                 await found.wait()
             finally:
                 await stop(*attempts)
-            self.problem = ''
+            self._problem = ''
+            self._hung_up.clear()
             return reached.pop(0)
         finally:
             for spare in reached:
@@ -119,7 +126,10 @@ class Dialer:
         except (OSError, StoreError, BadCertificate) as e:
             log.debug('endpoint unreachable', endpoint=join_address(*endpoint), err=str(e))
             problem = str(e) if isinstance(e, _Foreign) else trouble(e) or trouble(e.__cause__)
-            self.problem = problem or self.problem
+            self._problem = problem or self._problem
+            self._hung_up.discard(endpoint)
+            if link.was_hung_up_on and not self._tls:
+                self._hung_up.add(endpoint)
         finally:
             if reached is None:
                 link.close()

@@ -34,6 +34,8 @@ class ClientLink(asyncio.Protocol):
         self.lost: asyncio.Future[None] = self._loop.create_future()
         self.error = ''
         """Why the connection was given up, if we did it."""
+        self.was_hung_up_on = False
+        """Whether the other side has closed the connection before its hello."""
         self._round_trips_s: deque[float] = deque(maxlen=2)
         """How long the member took for the last answers to the hello or to a question."""
         self.transfer_at = -math.inf
@@ -120,6 +122,7 @@ class ClientLink(asyncio.Protocol):
         transport = self._transport
         self._transport = None
         if not self.ready.done():
+            self.was_hung_up_on = not self.error
             failure = ConnectionError(self.error or str(exc or 'connection closed before the hello'))
             failure.__cause__ = lost(transport, exc)
             self.ready.set_exception(failure)

@@ -251,7 +251,7 @@ class StoreClient(Calls):
     def watch(
         self,
         start: bytes,
-        end: bytes | None,
+        end: bytes | None = None,
         *,
         revision: int = 0,
         prev_kv: bool = True,
@@ -261,6 +261,7 @@ class StoreClient(Calls):
     ) -> WatchStream:
         """Changes of [start, end) from `revision` on (0: after now): ordered, unique, complete, whole revisions.
 
+        Without `end` it watches the one key `start`.
         An async context manager and iterator of WatchBatch. A batch without events is a progress notice (`progress`).
         Raises: Compacted while iterating: list again, and watch from there.
         """

@@ -40,7 +40,7 @@ def draw(timelines: Mapping[str, Timeline], path: Path, title: str) -> None:
     """Draw the runs of the named stores below each other, on the same scales. The path's suffix gives the format."""
     seconds = max(timeline.ended - timeline.began for timeline in timelines.values())
     latencies = [_latency_ms(write) for timeline in timelines.values() for write in timeline.writes]
-    limits = (min(latencies) / 1.5, max(latencies) * 2)
+    limits = (min(latencies, default=1) / 1.5, max(latencies, default=100) * 2)
     rows = min(math.ceil(seconds / ROW_S), ROWS_MAX)
     panels = rows * len(timelines)
     picture = Figure(figsize=(12, 1.2 + 3.4 * panels), layout='constrained')

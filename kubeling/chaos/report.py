@@ -103,12 +103,12 @@ def draw(reports: Mapping[str, Report], path: Path, seed: int) -> None:
     print(f'chaos: wrote {path.absolute()}', file=sys.stderr)
 
 
-def mistake_of_picture(path: Path) -> str:
+def mistake_of_picture(path: Path, option: str = '--plot') -> str:
     """Why `draw` would fail; empty if nothing is wrong."""
     if path.suffix not in {'.svg', '.png'}:
-        return '--plot takes a file that ends in .svg or .png'
+        return f'{option} takes a file that ends in .svg or .png'
     if path.is_dir() or not os.access(path.parent, os.W_OK):
-        return f'--plot: cannot write {path}'
+        return f'{option}: cannot write {path}'
     if importlib.util.find_spec('matplotlib') is None:
-        return '--plot needs matplotlib: `pip install matplotlib`'
+        return f'{option} needs matplotlib: `pip install matplotlib`'
     return ''

@@ -6,7 +6,7 @@ All times are those of the event loop.
 import asyncio
 from bisect import bisect_left
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from itertools import pairwise
 from typing import NamedTuple, NoReturn
@@ -67,15 +67,23 @@ class Timeline:
     """For the place of each member, the changes of its role."""
     elections: dict[int, Election] = field(default_factory=dict)
     """The winner of each term."""
+    span: tuple[float, float] | None = None
+    """The run's beginning and end, if they are not those of its writes."""
 
     @property
     def began(self) -> float:
-        return self.writes[0].began
+        return self.span[0] if self.span else self.writes[0].began
 
     @property
     def ended(self) -> float:
         """The end of the last write that was begun. An earlier one may wait for its timeout much longer."""
-        return max(self.writes).ended
+        return self.span[1] if self.span else max(self.writes).ended
+
+    def between(self, began: float, ended: float) -> Timeline:
+        """A copy of a run that goes on. Its faults end with it at the latest."""
+        strikes = [replace(strike, ended=min(strike.ended, ended)) for strike in self.strikes]
+        roles = {place: list(changes) for place, changes in self.roles.items()}
+        return Timeline(list(self.writes), strikes, roles, dict(self.elections), (began, ended))
 
     async def follow_role(self, place: int, connect: Callable[[], StoreClient]) -> NoReturn:
         """Keep asking a member for its role. connect: makes a client of it alone, with the deadline SILENT_S."""

@@ -18,6 +18,7 @@ from typing import Any, NoReturn
 from weakref import WeakKeyDictionary
 
 from kubeling.cluster.access.environment import child_environment, set_variables
+from kubeling.folders import test_folder
 from kubeling.guard import children, variables
 from kubeling.guard.connections import Guard, wrap
 from kubeling.guard.discovery import find_own_cluster, merged, servers_in, without_servers
@@ -26,7 +27,6 @@ from kubeling.guard.own import ALLOW_VARIABLE, Endpoint, OwnCluster
 from kubeling.testing import other_programs, sockets
 from kubeling.testing.beside import fail_operator, with_advice
 from kubeling.testing.errors import OwnClusterRefused, own_cluster_message, users_line
-from kubeling.testing.folders import test_folder
 
 _REFUSALS_MAX = 100
 _REPORT = 'refused'

@@ -16,12 +16,12 @@ from kcore.env import RealDisk
 from kcore.features.gates import DEFAULT
 from kubeling.cluster.access.environment import child_environment
 from kubeling.cluster.settings.model import CONTROL_PLANE_VARIABLE, LOOPBACK, PRIVATE, PROGRAMS_VARIABLE, UPSTREAM
+from kubeling.folders import test_folder
 from kubeling.gaps import TEST_CLUSTERS
 from kubeling.testing import guarding
 from kubeling.testing.clients import selection
 from kubeling.testing.clock import Duration, seconds
 from kubeling.testing.errors import failure_of_command
-from kubeling.testing.folders import test_folder
 
 COMMAND_TIMEOUT_S = 120.0
 """The time limit of one `kctl` command."""

@@ -6,9 +6,9 @@ from typing import Any, cast
 
 from kcore import routine, tasks
 from kcore.env.simulated.loop import CURRENT_HOST
+from kcore.loggers import SOURCE
 from kcore.sim.live import LiveLoop
 from kubeling.cluster.supervisor.hosting import ComponentTask
-from kubeling.testing import logs
 from kubeling.testing.clock import Duration, live_loop, seconds
 from kubeling.testing.errors import ClusterFailed
 from kubeling.testing.world import Network, World
@@ -98,7 +98,7 @@ class Machine:
         loop = asyncio.get_running_loop()
         if isinstance(loop, LiveLoop):
             loop.shuffled.add(self._host)
-        logs.SOURCE.set((self.name, world.clock))
+        SOURCE.set((self.name, world.clock.wall))
         if world.shape.time == 'virtual' and world.shape.skip_idle:
             routine.ACTIVITY.set(world.clock.activity)
         self._component.start(self._run)

@@ -30,11 +30,11 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import LOCALHOST, TEST_PORT_BASE, Layout
 from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE, SETTINGS
 from kubeling.cluster.settings.overrides import Overrides, override
+from kubeling.folders import test_folder
 from kubeling.gaps import TEST_CLUSTERS
 from kubeling.testing import dials
 from kubeling.testing.authority import admin_key_pair, key_files
 from kubeling.testing.errors import UsageError
-from kubeling.testing.folders import test_folder
 from kubeling.testing.shape import Shape
 
 API = ('127.255.0.1', 6443)

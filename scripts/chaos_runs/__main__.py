@@ -38,11 +38,13 @@ from kstore.errors import StoreError
 from kubeling.chaos.deck import NoSuchFault
 from kubeling.chaos.report import Report, draw, mistake_of_picture
 from kubeling.cluster.upstream.programs import version_of
+from kubeling.localstore.members import MemberDied
+from kubeling.localstore.store import MEMBERS_MAX
 from kubeling.text import durations
 from scripts.chaos_runs import cluster as chaos_cluster
 from scripts.chaos_runs import comparison, kubernetes, machines, trial
 from scripts.chaos_runs.peer import ComparedCluster, EtcdCluster
-from scripts.chaos_runs.store import Cluster, Died
+from scripts.chaos_runs.store import Cluster
 from scripts.comparison.sides import add_api_processes
 from scripts.lab import guard, progress
 from scripts.lab.genuine import require_real_program
@@ -50,18 +52,17 @@ from scripts.lab.machines import LabError
 from scripts.lab.systems import require_linux
 from scripts.lab.upstream import SetupError
 
-STORES_MAX = 25
 WRITERS_MAX = 1000
 OURS = 'Kubeling'
 LEFT_OUT = 'left out, since they need Linux: power cuts of a real file system (--cluster), pulled cables (--machines)'
 
 
 def break_store(run: Coroutine[None, None, Report], directory: Path) -> Report:
-    """Run the faults against a store whose logs are in `directory`. Raises Died, SetupError."""
+    """Run the faults against a store whose logs are in `directory`. Raises MemberDied, SetupError."""
     failure: BaseException
     try:
         return asyncio.run(run)
-    except* (Died, SetupError) as e:
+    except* (MemberDied, SetupError) as e:
         failure = tasks.leaves(e)[0]
     except* (StoreError, TimeoutError) as e:
         logs = [f'--- {path.name}\n{path.read_text()[-2000:]}' for path in sorted(directory.glob('*.log'))]
@@ -129,8 +130,8 @@ def parse() -> argparse.Namespace:
         args.seconds = args.minutes * 60
     if not 0 <= args.seconds < math.inf:
         parser.error('--seconds and --minutes take a number that is not negative')
-    if not (1 <= args.stores <= STORES_MAX and 0 <= args.writers <= WRITERS_MAX):
-        parser.error(f'--stores takes 1 to {STORES_MAX}, and --writers 0 to {WRITERS_MAX}')
+    if not (1 <= args.stores <= MEMBERS_MAX and 0 <= args.writers <= WRITERS_MAX):
+        parser.error(f'--stores takes 1 to {MEMBERS_MAX}, and --writers 0 to {WRITERS_MAX}')
     if args.machines and args.only:
         parser.error('--machines has no choice of faults')
     if args.max_pause is not None and (args.max_pause <= 0 or args.cluster or args.stores < 3 or not args.writers):
@@ -190,7 +191,7 @@ def main() -> int:
     except NoSuchFault as e:
         print(f'chaos: {e}', file=sys.stderr)
         return 2
-    except Died as e:
+    except MemberDied as e:
         print(e, failed, sep='\n')
         return 1
     except (SetupError, LabError, Refused, Unreachable) as e:

@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import random
 import resource
-import signal
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
@@ -17,10 +16,12 @@ from kubeling.chaos.cases import BITS_PER_S, DELAY_S, LARGE_BYTES, SLOW_ELECTION
 from kubeling.chaos.deck import deal
 from kubeling.chaos.timeline import Strike
 from kubeling.cluster.directory.faults import Direction, Fault
+from kubeling.localstore.faulty import controls_of, delay_syncs, limit_files
+from kubeling.localstore.member import POWER_FAILS
+from kubeling.localstore.members import HEAL_S, POLL_S, Member, kill
 from scripts.chaos_runs import bits
-from scripts.chaos_runs.member import POWER_FAILS
 from scripts.chaos_runs.record import Record
-from scripts.chaos_runs.store import HEAL_S, POLL_S, Cluster, Member
+from scripts.chaos_runs.store import Cluster
 from scripts.lab.live_files import paths_matching
 
 FILES = {'log': r'/wal/', 'tables': r'/data\.mdb$', 'snapshot': r'\.(chunk|meta)$'}
@@ -68,7 +69,7 @@ class Torment:
         self._deck = deal(self._faults, only, self._schedule)
 
     def _faults_with_hooks(self) -> dict[str, Inflict]:
-        """The faults that need the hooks of `member.py`, or know our files."""
+        """The faults that need the hooks of `kubeling.localstore.member`, or know our files."""
         members = self._cluster.members
         faults: dict[str, Inflict] = {
             'full disk': partial(self._fill, tables=False),
@@ -136,24 +137,18 @@ class Torment:
                 await asyncio.sleep(POLL_S)
 
     async def _kill_all(self, _: Member, __: float) -> None:
-        await asyncio.gather(*(member.kill() for member in self._cluster.members))
-        await self._restart(self._cluster.members)
+        kill(*self._cluster.members)
+        await self._cluster.run(*self._cluster.members)
 
     async def _kill(self, member: Member, pause_s: float) -> None:
-        await member.kill()
+        kill(member)
         await self._last(pause_s)
-        await self._restart([member])
-
-    async def _restart(self, members: Sequence[Member]) -> None:
-        for member in members:
-            await self._cluster.start(member)
-        for member in members:
-            await self._cluster.serves(member)
+        await self._cluster.run(member)
 
     async def _stop(self, member: Member, pause_s: float) -> None:
-        member.signal(signal.SIGSTOP)
+        member.freeze()
         await self._last(pause_s)
-        member.signal(signal.SIGCONT)
+        member.thaw()
 
     async def _cut(self, member: Member, pause_s: float, *, direction: Direction = 'both', peer: str = '') -> None:
         with self._cluster.links.suffering(Fault('cut', member.name, peer, direction)):
@@ -184,29 +179,29 @@ class Torment:
 
     async def _kill_on_slow_disks(self, member: Member, pause_s: float) -> None:
         with _slow_disks(self._cluster.members):
-            await member.kill()
+            kill(member)
             await self._last(pause_s)
-        await self._restart([member])
+        await self._cluster.run(member)
 
     async def _fill(self, member: Member, pause_s: float, *, tables: bool) -> None:
         """Simulate a full disk: neither the log nor the tables can grow, or with `tables` only the larger one."""
         segments = [size for p in sorted(member.data.glob('wal/*.wal')) if (size := _size(p))]
-        member.limit_files(max([*segments[-1:], _size(member.data / 'state' / 'data.mdb') * tables]))
+        limit_files(member, max([*segments[-1:], _size(member.data / 'state' / 'data.mdb') * tables]))
         await self._last(pause_s)
-        member.limit_files(resource.RLIM_INFINITY)
+        limit_files(member, resource.RLIM_INFINITY)
 
     async def _jump(self, member: Member, _: float) -> None:
         """Make a member's clock jump. It stays wrong, through restarts, until its next jump."""
-        member.controls.set_clock(self._rng.choice([-YEAR_S, -3600.0, 3600.0, YEAR_S]))
+        controls_of(member).set_clock(self._rng.choice([-YEAR_S, -3600.0, 3600.0, YEAR_S]))
 
     async def _cut_power(self, members: Sequence[Member], pause_s: float) -> None:
         for member in members:
             member.signal(POWER_FAILS)
         await asyncio.sleep(DYING_S)
-        await asyncio.gather(*(member.kill() for member in members))
-        self.unsynced_bytes += sum(member.controls.lose_unsynced(self._rng) for member in members)
+        kill(*members)
+        self.unsynced_bytes += sum(controls_of(member).lose_unsynced(self._rng) for member in members)
         await asyncio.sleep(pause_s)
-        await self._restart(members)
+        await self._cluster.run(*members)
 
     async def _flip(self, member: Member, _: float, *, kind: str) -> None:
         """Flip a bit. The member must go on serving the right values, or exit with the remedy. Then it is replaced."""
@@ -216,7 +211,7 @@ class Torment:
             await cluster.renew(member)
             await self._stop_in_a_snapshot(member)
         else:
-            member.signal(signal.SIGSTOP)
+            member.freeze()
         files = bits.by_kind(member.data, FILES).get(kind)
         if files:
             file = rng.choice(files)
@@ -226,14 +221,14 @@ class Torment:
         else:
             self.struck[f'flipped bit ({kind})'] -= 1
         if rng.random() < 0.5:  # the damage happens under a running member
-            member.signal(signal.SIGCONT)
+            member.thaw()
             await self._examine(member)
-        await member.kill()
-        await cluster.start(member)
+        kill(member)
+        cluster.start(member)
         if not await self._examine(member):
             self._record.say(f'  member {member.id} refuses to serve and is replaced')
             if ADVICE not in datadir.damage_note(member.data, cluster.env.disk):
-                cluster.deaths.append(f'damaged member {member.id} named no remedy: {member.last_words}')
+                member.deaths.append(f'damaged member {member.id} named no remedy: {member.last_words}')
             await cluster.renew(member)
         member.damaged = False
         await cluster.promote(member)
@@ -243,7 +238,7 @@ class Torment:
         caught_up = asyncio.ensure_future(self._cluster.serves(member))
         while not caught_up.done() and not paths_matching(member.data, '*/*.chunk'):
             await asyncio.wait([caught_up], timeout=0.002)
-        member.signal(signal.SIGSTOP)
+        member.freeze()
         caught_up.cancel()
 
     async def _examine(self, member: Member) -> bool:
@@ -260,10 +255,10 @@ class Torment:
 @contextlib.contextmanager
 def _slow_disks(members: Sequence[Member]) -> Iterator[None]:
     for member in members:
-        member.delay_syncs(SYNC_S)
+        delay_syncs(member, SYNC_S)
     yield
     for member in members:
-        member.delay_syncs(0.0)
+        delay_syncs(member, 0.0)
 
 
 def _size(file: Path) -> int:

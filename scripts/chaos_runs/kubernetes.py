@@ -23,10 +23,11 @@ from kstore.client import StoreClient
 from kstore.model import prefix_end
 from kubeling.chaos.churn import Change, Churn, deployment, judge_watches
 from kubeling.chaos.report import Report
+from kubeling.localstore.members import HEAL_S, POLL_S
 from scripts.chaos_runs import clock
 from scripts.chaos_runs.faults import Torment
 from scripts.chaos_runs.record import Record
-from scripts.chaos_runs.store import HEAL_S, POLL_S, Cluster
+from scripts.chaos_runs.store import Cluster
 from scripts.lab import waiting
 from scripts.lab.upstream import Side, start_api_server, start_manager
 
@@ -180,7 +181,7 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
         side.check()
         log = ''.join(path.read_text(errors='replace') for path in sorted(side.folder.glob('*.log')))
     expected, others = store_errors('\n'.join([log, *churn.errors]))
-    figures |= {'errors that etcd would not cause': len(others), 'died by itself': len(cluster.deaths)}
+    figures |= {'errors that etcd would not cause': len(others), 'died by itself': len(cluster.deaths())}
     done = {
         'acknowledged': len(churn.written) + len(churn.deleted),
         'rollouts': rollouts.result(),
@@ -191,5 +192,5 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
         'members replaced': cluster.replaced,
         'longest write unavailability': f'{record.longest_gap_s:.2f} s',
     }
-    problems = [*others[:10], *cluster.deaths, *record.timeline.long_pauses(args.max_pause)]
+    problems = [*others[:10], *cluster.deaths(), *record.timeline.long_pauses(args.max_pause)]
     return Report(done, figures, torment.struck, notes, problems)

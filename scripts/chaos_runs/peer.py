@@ -4,9 +4,10 @@ import re
 from pathlib import Path
 
 from kcore.env import Env
+from kubeling.localstore.links import UNKNOWN
+from kubeling.localstore.members import Member
 from scripts.chaos_runs.etcd_client import EtcdClient
-from scripts.chaos_runs.links import UNKNOWN
-from scripts.chaos_runs.store import Cluster, Member
+from scripts.chaos_runs.store import Cluster
 from scripts.lab.etcd import EtcdMembers
 
 _SENDER = re.compile(rb'^X-PeerURLs: \S+:(\d+)', re.IGNORECASE | re.MULTILINE)

@@ -9,11 +9,12 @@ from functools import partial
 from kcore import tasks
 from kubeling.chaos.report import Report
 from kubeling.chaos.timeline import SILENT_S, Role
+from kubeling.localstore.members import HEAL_S, POLL_S
 from scripts.chaos_runs import clock
 from scripts.chaos_runs.faults import Torment
 from scripts.chaos_runs.history import Witness
 from scripts.chaos_runs.record import COUNTER, Record, State, count, follow, judge, write
-from scripts.chaos_runs.store import HEAL_S, POLL_S, Cluster
+from scripts.chaos_runs.store import Cluster
 from scripts.lab import waiting
 
 DEADLINE_S = 20.0
@@ -34,7 +35,7 @@ async def settle(cluster: Cluster, record: Record) -> list[State]:
 
 
 async def calm_down(cluster: Cluster, record: Record) -> None:
-    """Wait until all members have kept one leader for a while, and writes succeed. Raises Died, TimeoutError."""
+    """Wait until all members have kept one leader for a while, and writes succeed. Raises MemberDied, TimeoutError."""
     timeline = record.timeline
     began = asyncio.get_running_loop().time()
 
@@ -72,10 +73,8 @@ async def drive(args: argparse.Namespace, cluster: Cluster) -> Report:
 
     try:
         await cluster.prepare()
+        await cluster.run(*cluster.members)
         for member in cluster.members:
-            await cluster.start(member)
-        for member in cluster.members:
-            await cluster.serves(member)
             connect = partial(cluster.client_of, member, SILENT_S)
             observers.append(tasks.start_detached('role', record.timeline.follow_role(member.place, connect)))
         for client in clients:
@@ -113,7 +112,7 @@ async def drive(args: argparse.Namespace, cluster: Cluster) -> Report:
             await client.close()
         await cluster.close()
         stack.close()
-    figures = judge(record, states) | {'unexplained': int(bool(violation)), 'died by itself': len(cluster.deaths)}
+    figures = judge(record, states) | {'unexplained': int(bool(violation)), 'died by itself': len(cluster.deaths())}
     acknowledged = figures.pop('acknowledged')
     of_disks = {'unsynced bytes at power cuts': torment.unsynced_bytes, 'members replaced': cluster.replaced}
     notes = {
@@ -121,7 +120,7 @@ async def drive(args: argparse.Namespace, cluster: Cluster) -> Report:
         'operations in one order': len(witness.history.operations),
         'longest write unavailability': f'{record.longest_gap_s:.2f} s',
     }
-    problems = [violation, *cluster.deaths, '' if acknowledged else 'no write was acknowledged']
+    problems = [violation, *cluster.deaths(), '' if acknowledged else 'no write was acknowledged']
     problems += record.timeline.long_pauses(args.max_pause)
     done = {'acknowledged': acknowledged}
     return Report(done, figures, torment.struck, notes, list(filter(None, problems)), record.timeline)

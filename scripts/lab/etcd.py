@@ -5,7 +5,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
-from tests.support.ports import free_ports
+from kubeling.localstore.members import Member, kill
+from kubeling.localstore.ports import HOST, free_ports
 
 
 class EtcdMembers:
@@ -24,8 +25,7 @@ class EtcdMembers:
         self.peer_ports = free_ports(count)
         self.advertised_ports = self.peer_ports
         """The port at which the others reach each member. A caller may put those of its proxies here."""
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        """The members that were started and not killed."""
+        self.members = [Member(n, n, (HOST, port), folder, 'etcd') for n, port in enumerate(self.ports)]
 
     def __enter__(self) -> Self:
         self.folder.mkdir(parents=True, exist_ok=True)
@@ -34,8 +34,7 @@ class EtcdMembers:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for n in tuple(self.processes):
-            self.kill(n)
+        kill(*self.members)
 
     def argv(self, n: int) -> list[str]:
         """The command line of a member, also for a caller that keeps its processes itself."""
@@ -52,13 +51,14 @@ class EtcdMembers:
             f'--initial-cluster={cluster}',
         ]
 
+    @property
+    def processes(self) -> dict[int, subprocess.Popen[bytes]]:
+        """The members that were started and not killed."""
+        return {member.place: member.process for member in self.members if member.process}
+
     def start(self, n: int) -> None:
-        with (self.folder / f'etcd-{n}.log').open('ab') as log:
-            self.processes[n] = subprocess.Popen(self.argv(n), stdout=log, stderr=log)
+        self.members[n].start(self.argv(n), new_session=False)
 
     def kill(self, n: int) -> None:
         """Send a member SIGKILL, if it runs, and wait for its end."""
-        process = self.processes.pop(n, None)
-        if process:
-            process.kill()
-            process.wait()
+        kill(self.members[n])

@@ -9,17 +9,16 @@ import copy
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 
-import structlog
-
 from kclient.errors import ApiError, Invalid, NotFound
 from kcore import tasks
+from kcore.loggers import LibraryLogger
 from kcore.meta.objects import Obj, annotations_of, condition_is, name_of, spec_of
 from kubeling.cluster.pki.credentials import Leaf
 from kubeling.testing.authority import authority
 from kubeling.testing.errors import UsageError
 from kubeling.testing.objects import Objects
 
-log = structlog.get_logger('kubeling.certificates')
+log = LibraryLogger('kubeling.certificates')
 
 GROUP = 'cert-manager.io'
 _STAND_IN = 'kubeling.dev/stand-in'

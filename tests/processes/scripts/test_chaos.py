@@ -12,8 +12,10 @@ from kcore.env import Env
 from kstore.errors import NoSpace
 from kubeling.chaos.timeline import Election, Role, Timeline, Write
 from kubeling.cluster.directory.faults import Fault
+from kubeling.localstore.faulty import limit_files
+from kubeling.localstore.members import HEAL_S
 from scripts.chaos_runs.peer import EtcdCluster
-from scripts.chaos_runs.store import HEAL_S, Cluster
+from scripts.chaos_runs.store import Cluster
 from scripts.lab.localcluster import ROOT
 from scripts.lab.waiting import until
 from tests.support.commands import started
@@ -101,11 +103,11 @@ async def test_a_full_disk_reaches_the_member_and_is_repaired(tmp_path):
     [member] = cluster.members
     try:
         before = await cluster.recover()
-        member.limit_files(2**16)
+        limit_files(member, 2**16)
         async with cluster.client_of(member, HEAL_S) as client:
             with pytest.raises(NoSpace):
                 await until(lambda: client.put(b'key', bytes(2**16)), lambda _: False)
-        member.limit_files(resource.RLIM_INFINITY)
+        limit_files(member, resource.RLIM_INFINITY)
         assert await cluster.recover() > before
     finally:
         await cluster.close()

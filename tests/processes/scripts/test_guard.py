@@ -15,7 +15,7 @@ from tests.support.commands import started
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGKILL)
 KUBERNETES = ('kube-apiserver',)
 SCRIPTS = {
-    'chaos': ('-m scripts.chaos_runs', 'chaos_runs.member', ()),
+    'chaos': ('-m scripts.chaos_runs', 'localstore.member', ()),
     'soak': ('-m scripts.soak_run --nodes 5', 'cluster up', ()),
     'everyday': ('-m scripts.everyday_run describe', 'cluster up', ('kubectl',)),
     'twin': ('-m scripts.comparison', '--etcd-servers', KUBERNETES),

@@ -1,6 +1,7 @@
 """The package `kubeling`: its reference page, and the page's examples."""
 
 import importlib
+import inspect
 import re
 from pathlib import Path
 from typing import Any
@@ -8,6 +9,7 @@ from typing import Any
 import pytest
 
 import kubeling
+from kstore.client.watchstream import Owner
 from scripts.imports import ROOT
 from tests.support.kstore.fixtures import LocalStores
 
@@ -47,3 +49,19 @@ async def test_the_documented_store_example_runs_and_counts(tmp_path: Path) -> N
         assert [await example('store')['count'](host, int(port)) for _ in range(2)] == [1, 2]
     finally:
         await stores.close()
+
+
+def test_the_page_has_the_signature_of_each_call_of_the_store() -> None:
+    store = kubeling.store
+    classes = {'client': store.StoreClient, 'store': store.LocalStore}
+    classes |= {name.lower(): getattr(store, name) for name in ('Session', 'Lock', 'Election', 'Barrier')}
+    calls = {one.__name__: one for one in (*classes.values(), store.connect_to_cluster)}
+    for variable, cls in classes.items():
+        methods = inspect.getmembers(cls, inspect.isfunction)
+        internal = set(dir(Owner))  # what a watch needs of its client
+        calls |= {f'{variable}.{name}': one for name, one in methods if name[0] != '_' and name not in internal}
+    shown = []
+    for name, call in calls.items():
+        parameters = [p.replace(annotation=p.empty) for p in inspect.signature(call).parameters.values()]
+        shown.append(f'`{name}{inspect.Signature([p for p in parameters if p.name != "self"])}`')
+    assert [signature for signature in shown if signature not in section('store')] == []

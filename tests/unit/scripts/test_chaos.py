@@ -7,9 +7,9 @@ import pytest
 
 from kubeling.chaos.churn import Change, Watch
 from kubeling.chaos.timeline import Strike, Timeline, Write
+from kubeling.localstore.member import Controls
 from scripts.chaos_runs import bits, kubernetes
 from scripts.chaos_runs.comparison import common_pauses
-from scripts.chaos_runs.member import Controls
 
 CREATED, UPDATED, DELETED = TRUTH = [Change(2, 'a'), Change(3, 'b'), Change(4, 'a', deleted=True)]
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from kubeling.localstore.history import NEVER
 from tests.support.sim.kstore.etcdapi_world import simulate
-from tests.support.sim.kstore.history import NEVER
 
 
 @pytest.mark.parametrize('seed', range(6))

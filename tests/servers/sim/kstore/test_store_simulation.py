@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.sim.kstore.history import NEVER
+from kubeling.localstore.history import NEVER
 from tests.support.sim.kstore.store_world import FAULTS, NASTY, PORT, StoreWorld, simulate
 
 FOUND_BUGS = {

@@ -1,45 +1,11 @@
-"""What clients asked and were told, in one order of time: the input of every checker.
-
-Moments are numbers from one counter, not seconds: many things happen at the same virtual instant, and a checker needs
-to know which came first.
-"""
+"""What clients asked and were told, with their watches and leases: the input of every checker."""
 
 from dataclasses import dataclass, field
 from typing import Any
 
 from kstore.model import KeyValue
-
-NEVER = 1 << 60
-"""The end of an operation with an unknown outcome: it may take effect at any later moment, or not at all."""
-
-
-@dataclass(eq=False, slots=True)
-class Operation:
-    """One request of one client.
-
-    kind and arguments: `get key revision`, `put key value lease`, `delete key`, `cas key expected value`,
-    `txn compares writes` (compares: ((key, mod), ...), writes: (('put', key, value) | ('delete', key), ...)),
-    `end lease` (made by the ledger, not by a client), `gone lease` (a revocation that was confirmed).
-    """
-
-    client: str
-    kind: str
-    arguments: tuple[Any, ...]
-    call: int
-    end: int = NEVER
-    result: Any = None
-    """The answer; None if it is unknown.
-
-    By kind it is (revision, key-value or None), revision, (revision, deleted), (revision, succeeded, key-value or None)
-    or (revision, succeeded); or an exception that says for certain that nothing was done.
-    """
-    hint: int = 0
-    """For an unknown write: the revision at which its value was seen to appear; -1 when it never did."""
-
-    def __str__(self) -> str:
-        outcome = 'unknown' if self.end == NEVER else repr(self.result)
-        end = '' if self.end == NEVER else self.end
-        return f'{self.client} [{self.call}..{end}] {self.kind}{self.arguments} -> {outcome}'
+from kubeling.localstore import history
+from kubeling.localstore.history import NEVER
 
 
 @dataclass
@@ -90,29 +56,13 @@ class LeaseRun:
 
 
 @dataclass
-class History:
+class History(history.History):
     """Everything that the checkers judge, but for the ledger (see `ledger.py`)."""
 
-    operations: list[Operation] = field(default_factory=list)
     watches: list[WatchRun] = field(default_factory=list)
     leases: dict[int, LeaseRun] = field(default_factory=dict)
-    glimpses: list[tuple[bytes, int, tuple[Any, ...] | None]] = field(default_factory=list)
-    """Reads of old revisions and of single members: key, revision the answer is true at, version."""
-    moment: int = 0
-
-    def now(self) -> int:
-        self.moment += 1
-        return self.moment
-
-    def begin(self, client: str, kind: str, *arguments: Any) -> Operation:
-        op = Operation(client, kind, arguments, self.now())
-        self.operations.append(op)
-        return op
-
-    def finish(self, op: Operation, result: Any) -> None:
-        op.result, op.end = result, self.now()
 
 
 def plain(kv: KeyValue | None) -> tuple[Any, ...] | None:
-    """A key-value as the model holds it: (value, create, mod, version, lease)."""
+    """A key-value as the ledger holds it: (value, create, mod, version, lease)."""
     return None if kv is None else (kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease)

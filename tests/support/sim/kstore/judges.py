@@ -1,12 +1,13 @@
 """The checkers of a store's history: each takes what was recorded and raises Violation; none knows any workload."""
 
-from bisect import bisect_left
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from kstore.errors import LeaseNotFound
-from tests.support.sim.kstore import linear
-from tests.support.sim.kstore.history import NEVER, History, LeaseRun, Operation, WatchRun, plain
+from kstore.model import KeyValue, WriteReply
+from kubeling.localstore import linear
+from kubeling.localstore.history import NEVER, Operation
+from kubeling.localstore.model import Versions
+from tests.support.sim.kstore.history import History, LeaseRun, WatchRun, plain
 from tests.support.sim.kstore.ledger import Ended, Ledger, LogEvent
 from tests.support.sim.kstore.raft_world import Violation
 
@@ -31,68 +32,30 @@ class Dark(NamedTuple):
 # --- key-values -------------------------------------------------------------------------------------------------------
 
 
-def linearizability(history: History, ledger: Ledger) -> list[Operation]:
-    """Find one order that explains all answers, and return it.
-
-    The ledger only tells which unknown writes happened, and when.
-    """
+def linearizability(history: History, ledger: Ledger, is_foreign: Callable[[int], bool] = lambda _: False) -> None:
+    """Find one order that explains all answers, and the events of each revision. is_foreign: as for `linear.check`."""
     appeared: dict[bytes, list[int]] = {}
     for revision, events in ledger.events.items():
         for is_put, _, version in events:
-            if is_put and version is not None:
+            if is_put and version is not None and not is_foreign(revision):
                 appeared.setdefault(version[0], []).append(revision)
     for value, revisions in appeared.items():
         if len(set(revisions)) > 1:
             raise Violation(f'exactly once: the write of {value!r} was applied at revisions {sorted(revisions)}')
-    for op in history.operations:
-        if op.end == NEVER and op.kind in ('put', 'cas', 'txn'):
-            value = op.arguments[1] if op.kind == 'put' else op.arguments[2] if op.kind == 'cas' else _marker(op)
-            op.hint = appeared.get(value, [-1])[0]
-    ops = [op for op in history.operations if op.end == NEVER or not _refused(op)]
-    ops += [
-        Operation('ledger', 'end', (lease, ended.revision), 0, ended.moment, ended.revision)
-        for lease, ended in ledger.ended.items()
-    ]
+    ends = [Operation('ledger', 'end', (lease, end.revision), 0, end.moment) for lease, end in ledger.ended.items()]
     try:
-        verdict = linear.check(ops, may=lambda before, after: _effect(before, after) == _told(ledger, after.revision))
-    except linear.Undecided as e:
+        linear.check([*history.operations, *ends], _versions(ledger), is_foreign)
+    except (linear.NotLinearizable, linear.Undecided) as e:
         raise Violation(f'linearizability: {e}') from e
-    if verdict.order is None:
-        raise Violation(f'linearizability: {verdict}')
-    return verdict.order
 
 
-def _marker(op: Operation) -> bytes:
-    return next(w[2] for w in op.arguments[1] if w[0] == 'put')
-
-
-def _refused(op: Operation) -> bool:
-    """Whether the operation certainly did nothing, and its answer says nothing about the state."""
-    return isinstance(op.result, Exception) and not isinstance(op.result, LeaseNotFound)
-
-
-def events_follow(order: Sequence[Operation], ledger: Ledger) -> None:
-    """Check that each revision has exactly the events of the operation that made it."""
-    state = linear.State()
-    for op in order:
-        after = linear.step(state, op)
-        assert after is not None
-        if after.revision > state.revision:
-            want = _effect(state, after)
-            got = _told(ledger, after.revision)
-            if got != want:
-                raise Violation(f'events: revision {after.revision} should be {want}, is {got}')
-        state = after
-
-
-def _effect(before: linear.State, after: linear.State) -> dict[bytes, Any]:
-    old = dict(before.keys)
-    new = dict(after.keys)
-    return {k: v for k, v in new.items() if old.get(k) != v} | {k: None for k in old if k not in new}
-
-
-def _told(ledger: Ledger, revision: int) -> dict[bytes, Any]:
-    return {key: version and tuple(version) for _, key, version in ledger.events.get(revision, ())}
+def _versions(ledger: Ledger) -> Versions:
+    return Versions(
+        {
+            revision: {key: version and KeyValue(key, *version) for _, key, version in events}
+            for revision, events in ledger.events.items()
+        }
+    )
 
 
 def states_agree(dumps: Mapping[int, Mapping[str, Any]], ledger: Ledger) -> None:
@@ -118,15 +81,6 @@ def states_agree(dumps: Mapping[int, Mapping[str, Any]], ledger: Ledger) -> None
         raise Violation(f'revision: state is at {first["revision"]}, {len(ledger.events)} revisions had events')
 
 
-def glimpses(history: History, ledger: Ledger) -> None:
-    """A read of the past, or of one member that may be behind, shows exactly the state of the revision it names."""
-    versions = _versions(ledger)
-    for key, revision, version in history.glimpses:
-        was = _before(versions, key, revision + 1)
-        if was != version:
-            raise Violation(f'read: {key!r} at {revision} was {was}, the answer says {version}')
-
-
 # --- watches ----------------------------------------------------------------------------------------------------------
 
 
@@ -147,7 +101,7 @@ def _watch(run: WatchRun, history: History, ledger: Ledger, agreed: int) -> None
     if run.opened == NEVER:
         return
     later = [op.result for op in history.operations if op.kind == 'put' and op.call > run.opened and op.end != NEVER]
-    if not run.asked and any(isinstance(r, int) and r < run.first for r in later):
+    if not run.asked and any(isinstance(r, WriteReply) and r.revision < run.first for r in later):
         raise Violation(f'it begins at {run.first}, after a write that began after it stood')
     position = run.first
     seen: list[tuple[int, Any]] = []
@@ -193,29 +147,12 @@ def _complete(run: WatchRun, ledger: Ledger, seen: list[tuple[int, Any]], low: i
     seen.clear()
 
 
-def _versions(ledger: Ledger) -> dict[bytes, tuple[list[int], list[Any]]]:
-    """Key → revisions that changed it, and what each left."""
-    found: dict[bytes, tuple[list[int], list[Any]]] = {}
-    for revision in sorted(ledger.events):
-        for _, key, version in ledger.events[revision]:
-            revisions, versions = found.setdefault(key, ([], []))
-            revisions.append(revision)
-            versions.append(version)
-    return found
-
-
-def _before(versions: Mapping[bytes, tuple[list[int], list[Any]]], key: bytes, revision: int) -> Any:
-    revisions, values = versions.get(key, ([], []))
-    at = bisect_left(revisions, revision)
-    return values[at - 1] if at else None
-
-
 def previous_values(history: History, ledger: Ledger, compacted: int) -> None:
     """A previous version is the one before; it may be absent only on creation or when it has been compacted."""
     versions = _versions(ledger)
     for run in history.watches:
         for e in (e for _, events in run.batches for e in events):
-            before = _before(versions, e.kv.key, e.kv.mod_revision)
+            before = plain(versions.at(e.kv.key, e.kv.mod_revision - 1))
             if plain(e.prev) != before and (e.prev is not None or e.kv.mod_revision > compacted):
                 raise Violation(f'prev-value: of {e.kv.key!r} at {e.kv.mod_revision} is {plain(e.prev)}, was {before}')
 

@@ -479,10 +479,8 @@ class StoreWorld:
         dumps = {i: dump(m.fsm) for i, m in members.items() if m is not None}
         history = self.history
         ledger = self.ledger
-        order = judges.linearizability(history, ledger)
-        judges.events_follow(order, ledger)
+        judges.linearizability(history, ledger)
         judges.states_agree(dumps, ledger)
-        judges.glimpses(history, ledger)
         judges.watch_guarantees(history, ledger, agreed)
         judges.previous_values(history, ledger, dumps[self.machines[0].id]['compacted'])
         dark = judges.Dark(self.dark, 2 * SLOWEST_S * ('slow disk' in self.faults))

@@ -11,21 +11,13 @@ from typing import Any
 
 from kstore.client import StoreClient
 from kstore.errors import (
-    BadRequest,
     Compacted,
-    FutureRevision,
-    LeaseNotFound,
-    NoSpace,
-    Refused,
     Stopped,
     StoreError,
-    TooLarge,
 )
 from kstore.model import Do, Relation, Target, prefix_end
-from tests.support.sim.kstore.history import History, LeaseRun, Operation, WatchRun, plain
+from tests.support.sim.kstore.history import History, LeaseRun, WatchRun
 
-CERTAIN = (LeaseNotFound, Compacted, FutureRevision, BadRequest, TooLarge, NoSpace, Refused)
-"""Errors after which nothing has been done; any other leaves the outcome open."""
 KEYS = [b'/k/%d' % n for n in range(6)]
 LEASED = [b'/l/%d' % n for n in range(4)]
 PADDING = b'.' * 600
@@ -67,17 +59,10 @@ class Workload:
     def _over(self) -> bool:
         return asyncio.get_running_loop().time() >= self.until
 
-    async def _do(self, op: Operation, call: Any, shape: Callable[[Any], Any]) -> Any:
-        """Await the request and record what came of it."""
-        try:
-            reply = await call
-        except CERTAIN as e:
-            self.history.finish(op, e)
-            return None
-        except StoreError:
-            return None
-        self.history.finish(op, shape(reply))
-        return reply
+    async def _do(self, name: str, client: StoreClient, kind: str, *arguments: Any, **options: Any) -> Any:
+        """Make and record a call. Returns None if it fails."""
+        with contextlib.suppress(StoreError):
+            return await self.history.record(name, kind, getattr(client, kind), *arguments, **options)
 
     # --- key-values -----------------------------------------------------------------------------------------------
 
@@ -95,39 +80,30 @@ class Workload:
         self._known[key] = revision
 
     async def _get(self, name: str, client: StoreClient, key: bytes) -> None:
-        op = self.history.begin(name, 'get', key, 0)
-        reply = await self._do(op, client.get(key), lambda r: (r.revision, plain(r.kv)))
+        reply = await self._do(name, client, 'get', key)
         if reply is not None:
             self._saw(key, reply.kv.mod_revision if reply.kv else 0)
 
     async def _glimpse(self, name: str, client: StoreClient, key: bytes) -> None:
         """Read a key from one member's present state, or at a past revision."""
-        with contextlib.suppress(StoreError):
-            if self.rng.random() < 0.5:
-                reply = await client.get(key, serializable=True)
-                self.history.glimpses.append((key, reply.revision, plain(reply.kv)))
-            elif self._known:
-                revision = self.rng.choice(sorted(self._known.values()))
-                if revision:
-                    reply = await client.get(key, revision=revision)
-                    self.history.glimpses.append((key, revision, plain(reply.kv)))
+        if self.rng.random() < 0.5:
+            await self._do(name, client, 'get', key, serializable=True)
+        elif self._known and (revision := self.rng.choice(sorted(self._known.values()))):
+            await self._do(name, client, 'get', key, revision=revision)
 
     async def _put(self, name: str, client: StoreClient, key: bytes) -> None:
         value = self._value(name)
-        op = self.history.begin(name, 'put', key, value, 0)
-        reply = await self._do(op, client.put(key, value), lambda r: r.revision)
+        reply = await self._do(name, client, 'put', key, value)
         if reply is not None:
             self._saw(key, reply.revision)
 
     async def _delete(self, name: str, client: StoreClient, key: bytes) -> None:
-        op = self.history.begin(name, 'delete', key)
-        await self._do(op, client.delete(key), lambda r: (r.revision, r.deleted))
+        await self._do(name, client, 'delete', key)
 
     async def _cas(self, name: str, client: StoreClient, key: bytes) -> None:
         value = self._value(name)
         expected = self._known.get(key, 0)
-        op = self.history.begin(name, 'cas', key, expected, value)
-        reply = await self._do(op, client.cas(key, expected, value), lambda r: (r.revision, r.succeeded, plain(r.kv)))
+        reply = await self._do(name, client, 'cas', key, expected, value)
         if reply is not None:
             self._saw(key, reply.revision if reply.succeeded else reply.kv.mod_revision if reply.kv else 0)
 
@@ -139,7 +115,6 @@ class Workload:
         second = ('delete', other) if rng.random() < 0.4 else ('put', other, value)
         writes: tuple[tuple[Any, ...], ...] = (('put', key, value), second)
         compares = ((key, self._known.get(key, 0)),)
-        op = self.history.begin(name, 'txn', compares, writes)
         conditions = [[k, None, int(Target.MOD), int(Relation.EQUAL), mod] for k, mod in compares]
         end = other + b'\0' if self.ranged else None
         steps: list[Any] = [
@@ -147,8 +122,7 @@ class Workload:
         ]
         if self.nested:  # the inner compare sees the key as it was before the first write
             steps[1] = [int(Do.TXN), conditions, [steps[1]], []]
-        done = client.txn(conditions, steps)
-        reply = await self._do(op, done, lambda r: (r.revision, r.succeeded))
+        reply = await self._do(name, client, 'txn', conditions, steps)
         if reply is not None and reply.succeeded:
             self._saw(key, reply.revision)
 
@@ -216,13 +190,11 @@ class Workload:
     async def _put_leased(self, name: str, client: StoreClient, lease: int) -> None:
         key = self.rng.choice(self.leased)
         value = self._value(name)
-        op = self.history.begin(name, 'put', key, value, lease)
-        await self._do(op, client.put(key, value, lease=lease), lambda r: r.revision)
+        await self._do(name, client, 'put', key, value, lease=lease)
 
     async def _revoke(self, name: str, client: StoreClient, run: LeaseRun) -> None:
         run.revoked = True
-        op = self.history.begin(name, 'gone', run.id)
-        await self._do(op, client.lease_revoke(run.id), lambda _: True)
+        await self._do(name, client, 'lease_revoke', run.id)
 
     # --- watches ----------------------------------------------------------------------------------------------------
 

@@ -4,9 +4,10 @@ from typing import Any
 
 import pytest
 
-from kstore.model import Event, KeyValue
+from kstore.model import Event, GetReply, KeyValue, WriteReply
+from kubeling.localstore.history import NEVER, Operation
 from tests.support.sim.kstore import judges
-from tests.support.sim.kstore.history import NEVER, History, LeaseRun, Operation, WatchRun
+from tests.support.sim.kstore.history import History, LeaseRun, WatchRun
 from tests.support.sim.kstore.ledger import Ended, Ledger
 from tests.support.sim.kstore.raft_world import Violation
 
@@ -90,12 +91,6 @@ def test_a_wrong_or_missing_previous_value_is_found_unless_compacted() -> None:
     judges.previous_values(missing, ledger(), 4)
 
 
-def test_a_read_of_a_past_revision_must_match_the_state_then() -> None:
-    judges.glimpses(History(glimpses=[(K, 3, (b'3', 2, 3, 2, 0)), (K, 5, None)]), ledger())
-    with pytest.raises(Violation, match='read'):
-        judges.glimpses(History(glimpses=[(K, 4, (b'3', 2, 3, 2, 0))]), ledger())
-
-
 def lease(ended_at: float | None, *confirmed: tuple[float, float]) -> tuple[History, Ledger]:
     run = LeaseRun(7, 10, confirmed[0][0], list(confirmed), last_asked=confirmed[-1][1])
     book = Ledger(lambda: 0, lambda: 0.0)
@@ -160,11 +155,14 @@ def test_a_leases_end_is_not_credited_with_the_effect_of_an_unanswered_write() -
     found.ended[7] = Ended(revision=3, moment=6, at_s=1.0)
     history = History(
         operations=[
-            Operation('c', 'put', (K, b'a', 7), 1, 2, 2),
-            Operation('c', 'put', (K, b'b', 0), 3, NEVER, None),
-            Operation('c', 'get', (K, 0), 7, 8, (3, (b'b', 2, 3, 2, 0))),
+            Operation('c', 'put', (K, b'a'), 1, 2, WriteReply(2), {'lease': 7}),
+            Operation('c', 'put', (K, b'b'), 3, NEVER),
+            Operation('c', 'get', (K,), 7, 8, GetReply(3, KeyValue(K, b'b', 2, 3, 2, 0))),
         ]
     )
-    judges.events_follow(judges.linearizability(history, found), found)
+    judges.linearizability(history, found)
     del history.operations[2]  # nobody read the key: the answers alone would allow the end to delete it
-    judges.events_follow(judges.linearizability(history, found), found)
+    judges.linearizability(history, found)
+    del history.operations[1]
+    with pytest.raises(Violation, match='explains revision 3'):
+        judges.linearizability(history, found)

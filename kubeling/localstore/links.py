@@ -14,8 +14,8 @@ from kcore import tasks
 from kcore.env.faulty import FaultyLink, FaultyNetwork, Wire
 from kubeling.cluster.directory.faults import Fault
 from kubeling.cluster.supervisor.member_faults import quality_of
+from kubeling.localstore.ports import HOST
 
-HOST = '127.0.0.1'
 PIECE_BYTES = 64 * 1024
 UNKNOWN = ''
 Dialer = Callable[[bytes], str]

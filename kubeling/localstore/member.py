@@ -1,9 +1,9 @@
-"""A store member as `scripts/chaos` runs it: the real one, with a disk that can lose power and a clock that can jump.
+"""A store member for faults: the real one, with a disk that can be slow, full or lose power, and a clock that can jump.
 
-    python -m scripts.chaos_runs.member CONTROLS ROUTES FLAGS...
+    python -m kubeling.localstore.member PARENT CONTROLS ROUTES FLAGS...
 
-CONTROLS is a directory that this process shares with the script. ROUTES maps the ports of the other members to the
-script's proxies, as JSON.
+PARENT is the id of the process that it must not outlive, and CONTROLS a directory that it shares with that one. ROUTES
+maps the ports of the other members to the parent's proxies, as JSON.
 """
 
 import asyncio
@@ -22,6 +22,7 @@ from pathlib import Path
 from kcore import imports
 from kcore.env import Env, ProtocolFactory, RealAppendFile, RealClock, RealDisk, RealNetwork
 from kcore.env.faulty import SlowDisk, SlowFile
+from kubeling.cluster.forks import die_with_parent
 
 SECTOR = 512
 POWER_FAILS = signal.SIGUSR1
@@ -37,7 +38,7 @@ It is one that a member ignores while it still starts.
 
 
 class Controls:
-    """The files through which the script and one member communicate. They outlive the member's process."""
+    """The files through which the parent and one member communicate. They outlive the member's process."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -51,7 +52,7 @@ class Controls:
         RealDisk().replace(self._clock, str(offset_s).encode(), sync=False)
 
     def clock_offset_s(self) -> float:
-        return float(self._clock.read_text()) if self._clock.exists() else 0.0
+        return float(_read(self._clock)) if self._clock.exists() else 0.0
 
     def set_file_limit(self, size: int) -> None:
         RealDisk().replace(self._file_limit, str(size).encode(), sync=False)
@@ -62,10 +63,10 @@ class Controls:
     def apply_to(self, disk: SlowDisk) -> None:
         """In the member: delay its syncs, and let its writes beyond the size that was set last fail."""
         if self._sync_delay.exists():
-            disk.sync_delay_s = float(self._sync_delay.read_text())
+            disk.sync_delay_s = float(_read(self._sync_delay))
         if self._file_limit.exists():
             _, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
-            resource.setrlimit(resource.RLIMIT_FSIZE, (int(self._file_limit.read_text()), hard))
+            resource.setrlimit(resource.RLIMIT_FSIZE, (int(_read(self._file_limit)), hard))
 
     def note_of(self, file: Path) -> Path:
         """The file that says up to which byte `file` is synced, and then names it."""
@@ -75,11 +76,15 @@ class Controls:
         """Damage what a dead member had not synced, as a power cut may. Returns the number of unsynced bytes."""
         at_stake = 0
         for note in sorted(self._synced.iterdir()):
-            size, _, name = note.read_text().partition(' ')
+            size, _, name = _read(note).partition(' ')
             note.unlink()
             if name and Path(name).exists():
                 at_stake += _tear(Path(name), int(size), rng)
         return at_stake
+
+
+def _read(path: Path) -> str:
+    return RealDisk().read(path).decode()
 
 
 def _tear(path: Path, synced: int, rng: random.Random) -> int:
@@ -153,7 +158,8 @@ class _Network(RealNetwork):
         return await super().connect(factory, host, self._routes[str(port)], tls=tls)
 
 
-def main(directory: str, routes: str, *flags: str) -> int:
+def main(parent: str, directory: str, routes: str, *flags: str) -> int:
+    die_with_parent(int(parent), signal.SIGKILL)
     # The member's start is part of each measured pause, so it imports its modules as `python -m kstore` does.
     with imports.quickly():
         from kcore import process  # noqa: PLC0415
