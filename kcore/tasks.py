@@ -188,6 +188,18 @@ def leaves(e: BaseException) -> list[BaseException]:
     return [e]
 
 
+async def shielded[T](work: Awaitable[T]) -> T:
+    """Await work that goes on if the caller is cancelled. Its outcome is then dropped, where asyncio would log it."""
+    future = asyncio.ensure_future(work)
+    try:
+        if not future.done():
+            await asyncio.wait([future])
+    except asyncio.CancelledError:
+        future.add_done_callback(lambda done: done.cancelled() or done.exception())
+        raise
+    return future.result()
+
+
 async def set_within(event: asyncio.Event, seconds: float) -> bool:
     """Wait until the event is set, but at most `seconds`. Returns whether it is set."""
     with contextlib.suppress(TimeoutError):

@@ -76,7 +76,7 @@ class History:
         reading = tasks.start_detached('history query', self.archive.run(partial(self.archive.read, query)))
         reading.add_done_callback(lambda _: self._queries.release())
         try:
-            return await asyncio.shield(reading)
+            return await tasks.shielded(reading)
         except FAILURES as e:
             raise Unavailable(f'the history cannot be read: {e}') from e
 

@@ -14,7 +14,7 @@ import knode.agent.network  # noqa: F401 — the agents that a supervisor forks 
 from kclient import kubeconfig
 from kclient.api import Client
 from kclient.metrics import RequestMetrics
-from kcore import gitignore
+from kcore import gitignore, tasks
 from kcore.env import Env
 from kcore.ip import ip_ranges
 from kcore.process import Ready, Run
@@ -83,7 +83,7 @@ async def _choose_sandbox(config: NodeConfig, env: Env) -> SandboxChoice:
     store = config.layer_store  # a node without registries needs it too, for loaded and built images
     trial = start_detached('trial', env.disk.offload(choose_for_node, config.sandbox, store, config.machine_programs))
     try:
-        return await asyncio.shield(trial)
+        return await tasks.shielded(trial)
     except asyncio.CancelledError:
         # The trial needs a moment to remove its files and processes. If it hangs, it is killed when the agent exits.
         await asyncio.wait([trial], timeout=TRIAL_END_S)

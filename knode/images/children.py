@@ -1,6 +1,5 @@
 """Runs a helper program, such as pip or a credential helper, and collects its output."""
 
-import asyncio
 import os
 import re
 import signal
@@ -11,7 +10,7 @@ from dataclasses import dataclass
 from tempfile import TemporaryFile
 from typing import IO
 
-from kcore import linux
+from kcore import linux, tasks
 from kcore.env import Env
 from kcore.tasks import start_detached
 
@@ -42,7 +41,7 @@ async def run(env: Env, argv: Sequence[str], *, stdin: bytes = b'', pass_fds: Se
         )
         exited = start_detached(argv[0], process.wait())
         try:
-            await asyncio.shield(exited)
+            await tasks.shielded(exited)
         finally:
             if not exited.done():
                 with suppress(ProcessLookupError):

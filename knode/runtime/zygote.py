@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 import orjson
 import structlog
 
+from kcore import tasks
 from kcore.env import Env, Process
 from kcore.log import LOG_DESCRIPTOR
 from kcore.tasks import start_detached
@@ -149,7 +150,7 @@ class Zygote:
         if process is not None and reaper is not None:
             try:
                 async with asyncio.timeout(1.0):
-                    await asyncio.shield(reaper)
+                    await tasks.shielded(reaper)
             except TimeoutError:
                 process.signal(9)
                 await reaper

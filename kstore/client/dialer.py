@@ -8,6 +8,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
+from kcore import tasks
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.ip import join_address, split_address
@@ -116,7 +117,7 @@ class Dialer:
         try:
             async with asyncio.timeout(STEP_TIMEOUT_S):
                 await self._env.net.connect(lambda: link, *endpoint, tls=self._tls and self._tls())
-                hello = await asyncio.shield(link.ready)  # or the link would take a late hello for a reply
+                hello = await tasks.shielded(link.ready)  # or the link would take a late hello for a reply
             if self._cluster and hello.cluster != cluster_id(self._cluster):
                 raise _Foreign(f'{join_address(*endpoint)} does not belong to the cluster {self._cluster}')
             if serving:

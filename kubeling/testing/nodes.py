@@ -1,6 +1,5 @@
 """The nodes of a test cluster: the real agent, on a simulated machine or in a process of its own."""
 
-import asyncio
 import io
 import os
 import signal
@@ -9,6 +8,7 @@ import tarfile
 from dataclasses import dataclass, field
 
 from kapi.storage.cache import Cache
+from kcore import tasks
 from kcore.contracts.users import NODE_USER
 from kcore.ip import split_address
 from kcore.meta.objects import Obj, key_of, status_of, uid_of
@@ -123,7 +123,7 @@ class ProcessNode(Node):
             os.close(self._leash)
             self._leash = -1
             if child is not None:
-                await asyncio.shield(child.wait())
+                await tasks.shielded(child.wait())
 
     def _pause(self, paused: bool) -> None:
         if self._leash >= 0:

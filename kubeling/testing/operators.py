@@ -136,7 +136,7 @@ async def _blocking(function: Callable[[], Any], stop: threading.Event) -> objec
     working = asyncio.get_running_loop().run_in_executor(threads, context.run, function)
     threads.shutdown()
     try:
-        result = await asyncio.shield(working)
+        result = await tasks.shielded(working)
     except asyncio.CancelledError:
         stop.set()
         try:

@@ -12,6 +12,7 @@ from typing import Any
 
 import structlog
 
+from kcore import tasks
 from kcore.env import Env
 from kcore.env.readiness import watch_readable
 from knode.network.netns import wire
@@ -70,7 +71,7 @@ class Connection:
                 wire.send(self._sock, question, descriptors)
             self._waiting.append(future)
             async with asyncio.timeout(ANSWER_S):
-                answer, found = await asyncio.shield(future)
+                answer, found = await tasks.shielded(future)
         except (OSError, TimeoutError) as e:
             self.close()
             raise HolderGone(f'the holder of pod networks does not answer: {e or "timeout"}') from e

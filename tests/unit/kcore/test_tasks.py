@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import gc
 import os
 import random
 import signal
@@ -178,3 +179,19 @@ async def test_a_task_that_has_lost_its_cancellation_gets_another(monkeypatch, i
     task.cancel()
     assert (await asyncio.wait({task}, timeout=10))[0] == {task}
     assert task.cancelled()
+
+
+async def test_shielded_work_outlives_its_caller_and_then_fails_in_silence():
+    reports = []
+    loop = asyncio.get_running_loop()
+    loop.set_exception_handler(lambda _, report: reports.append(report))
+    work = loop.create_future()
+    caller = asyncio.create_task(tasks.shielded(work))
+    await asyncio.sleep(0)
+    caller.cancel()
+    await asyncio.wait([caller])
+    work.set_exception(ConnectionError())
+    await asyncio.sleep(0)
+    del work, caller
+    gc.collect()
+    assert reports == []
