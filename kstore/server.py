@@ -132,7 +132,8 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready, site: Site, *, dra
                 except asyncio.CancelledError:
                     has_failed = running.done() or running.cancelling()  # then it is the group that cancels
                     if drains and not has_failed:
-                        await shut_down(member, stop_listening=listeners.close)
+                        # As a task of the group, it ends if another task fails meanwhile.
+                        await start(group, 'shutdown', shut_down(member, stop_listening=listeners.close))
                     raise
     finally:
         await member.close()

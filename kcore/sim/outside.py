@@ -103,11 +103,14 @@ class Outside:
         return one.sent_last and not one.accepted and self._is_foreign(one)
 
     def _anyio_works(self) -> bool:
-        """Whether one of anyio's own worker threads is busy. Source: anyio/_backends/_asyncio.py, WorkerThread."""
+        """Whether one of anyio's own worker threads is busy. Source: anyio/_backends/_asyncio.py, WorkerThread.
+
+        From anyio 4.17 on, all loops share those threads.
+        """
         return any(
-            getattr(thread, 'loop', None) is self._loop
-            and not getattr(thread, 'stopping', True)
-            and thread not in getattr(thread, 'idle_workers', (thread,))
+            thread.name == 'AnyIO worker thread'
+            and getattr(thread, 'loop', self._loop) is self._loop
+            and getattr(getattr(thread, 'queue', None), 'unfinished_tasks', 0)
             for thread in threading.enumerate()
         )
 

@@ -1,6 +1,7 @@
 """`SyncCluster`, which editors complete, stays in step with `Cluster`."""
 
 import inspect
+from annotationlib import Format
 
 import pytest
 
@@ -23,7 +24,8 @@ def test_sync_cluster_has_exactly_the_members_of_cluster(shared_cluster):
     by_hand = {name for name in dir(shared_cluster) if f'def {name}(' in CLASS}
     assert declared(SyncCluster) | by_hand == public(dir(shared_cluster))
     for name in by_hand:
-        parameters = str(inspect.signature(getattr(shared_cluster._target, name))).replace("'", '').partition(' ->')[0]
+        signature = inspect.signature(getattr(shared_cluster._target, name), annotation_format=Format.STRING)
+        parameters = signature.format(quote_annotation_strings=False).partition(' ->')[0]
         assert f'def {name}(self, {parameters[1:]}' in CLASS
 
 
@@ -36,4 +38,5 @@ def test_the_synchronous_clock_and_client_have_every_method_that_blocks(synchron
 @pytest.mark.parametrize('synchronous', [SyncCluster, SyncClock, SyncClient])
 def test_each_synchronous_method_has_the_parameters_of_its_asynchronous_form(synchronous):
     methods = {name: value for name, value in vars(synchronous).items() if inspect.isfunction(value)}
+    methods.pop('__annotate_func__', None)
     assert {name for name, method in methods.items() if method.__name__ != name} <= {'now'}

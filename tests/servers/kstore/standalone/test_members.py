@@ -215,7 +215,7 @@ async def test_a_directory_is_opened_only_with_the_kind_of_flags_that_made_it(me
     await members.start('a')
     with pytest.raises(BadSetting, match='is in use'):
         await members.start('b', f'--data-dir={members.directory / "a"}')
-    with pytest.raises(BadSetting, match='address already in use'):
+    with pytest.raises(BadSetting, match='Address already in use'):
         await members.start('b', f'--listen-client-urls={members.url("a")}')
     assert not (members.directory / 'b' / datadir.IDENTITY_FILE).exists()
     await members.stop('a')
