@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from kapi.registry.strategy import Cause, Invalid
+from kapi.schemas import sizes
 from kapi.storage import base as storage
 from kcore import installation
 from kcore.meta import status
@@ -171,6 +172,32 @@ A 422 shows both ends of a longer one.
 """
 
 
+class Tally:
+    """Counts errors until there are enough for a 422: CAUSES_MAX, or fewer if they quote large values."""
+
+    __slots__ = ('_chars', '_count')
+
+    def __init__(self) -> None:
+        self._count = self._chars = 0
+
+    def is_last(self, error: Invalid) -> bool:
+        self._count += 1
+        self._chars += len(error.field) + len(error.message)
+        return self._count >= CAUSES_MAX or self._chars >= CAUSES_MAX * CAUSE_CHARS_MAX
+
+
+def first_causes(errors: Iterable[Invalid]) -> list[Invalid]:
+    """As many errors as a 422 shows. The others are not computed."""
+    found = []
+    tally = None
+    for error in errors:
+        found.append(error)
+        tally = tally or Tally()
+        if tally.is_last(error):
+            break
+    return found
+
+
 def _shortened(text: str, limit: int) -> str:
     if len(text) <= limit:
         return text
@@ -263,6 +290,7 @@ def _details(resource: Resource, name: str, **extra: Any) -> Obj:
 STATUS: Mapping[type[BaseException], tuple[int, str]] = {
     BadRequest: (400, status.BAD_REQUEST),
     SelectorError: (400, status.BAD_REQUEST),
+    sizes.TooDeep: (400, status.BAD_REQUEST),
     Unauthorized: (401, status.UNAUTHORIZED),
     Forbidden: (403, status.FORBIDDEN),
     NotFound: (404, status.NOT_FOUND),
@@ -274,6 +302,7 @@ STATUS: Mapping[type[BaseException], tuple[int, str]] = {
     Conflict: (409, status.CONFLICT),
     Expired: (410, status.EXPIRED),
     TooLarge: (413, status.TOO_LARGE),
+    sizes.TooManyValues: (413, status.TOO_LARGE),
     UnsupportedMediaType: (415, status.UNSUPPORTED_MEDIA_TYPE),
     InvalidObject: (422, status.INVALID),
     TooManyRequests: (429, status.TOO_MANY_REQUESTS),

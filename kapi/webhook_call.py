@@ -8,6 +8,8 @@ from typing import Any
 import orjson
 
 from kapi.backends import Backend, BackendTransport
+from kapi.schemas import sizes
+from kapi.storage.codec import encode_wrapper
 from kapi.waits import waiting_for
 from kcore.meta.objects import Obj
 from kcore.network.calls import SUCCESS_CODES, NoReply, call
@@ -70,18 +72,29 @@ async def post_review(
     bytes_max: int,
     headers: Mapping[str, str] | None = None,
 ) -> bytes:
-    """Send a review, and return the response's body, whatever its type. Raises NoResponse, TooManyRequests."""
+    """Send a review, and return the response's body, whatever its type. Raises NoResponse, TooManyRequests.
+
+    The response may exceed the review by `bytes_max`, because many webhooks send the request back.
+    """
     sent = {'Content-Type': _JSON, 'Accept': f'{_JSON}, */*', **(headers or {})}
-    data = orjson.dumps(review)
-    send = partial(transport.send, backend, 'POST', backend.path, sent, data=data, bytes_max=bytes_max)
+    data = encode_wrapper(review)
+    send = partial(transport.send, backend, 'POST', backend.path, sent, data=data, bytes_max=len(data) + bytes_max)
     try:
         with waiting_for('a webhook', backend.shown, len(data)):
             reply = await call(send, timeout_s)
     except NoReply as e:
         raise NoResponse(f'Post "{backend.shown}": {e}') from None
     if reply.status in SUCCESS_CODES and reply.body:
+        _check_values(reply.body, data)
         return reply.body
     raise NoResponse(_failure(reply.status, reply.headers.get('Content-Type', ''), reply.body))
+
+
+def _check_values(response: bytes, review: bytes) -> None:
+    if sizes.has_more_values(response):
+        limit = 2 * sizes.values_in(review) + sizes.VALUES_MAX
+        if sizes.has_more_values(response, limit):
+            raise NoResponse(f'the response has more than the limit of {limit} values')
 
 
 def _failure(code: int, media: str, body: bytes) -> str:

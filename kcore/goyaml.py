@@ -12,6 +12,9 @@ import math
 import re
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
+from itertools import chain
+from operator import itemgetter
+from types import SimpleNamespace
 from typing import Any
 
 import yaml
@@ -53,6 +56,14 @@ It reads a float that overflows as text too.
 """
 _DIGITS_MAX = 100
 """The longest text that is parsed as an integer."""
+_EMITTER: Any = getattr(yaml, 'CSafeDumper', yaml.SafeDumper)
+_PIECE_EVENTS = 2_000
+_BLOCK_DEPTH_MAX = 64
+"""Text of several lines is a block down to this depth. Each line is indented, so a deeper one is quoted instead."""
+_MAP_START = yaml.MappingStartEvent(None, None, True, flow_style=False)
+_MAP_END = yaml.MappingEndEvent()
+_LIST_START = yaml.SequenceStartEvent(None, None, True, flow_style=False)
+_LIST_END = yaml.SequenceEndEvent()
 
 
 def number(text: str) -> int | float | None:
@@ -123,42 +134,6 @@ def _text_of(event: yaml.ScalarEvent) -> Any:
     if event.tag is None and tag_of(event.value) not in (f'{TAG}null', f'{TAG}merge'):
         return event.value
     return value_of(event)
-
-
-class _Grammar:
-    """Takes the place of PyYAML's resolver in the dumper."""
-
-    def resolve(self, kind: type[yaml.Node], value: Any, implicit: Any) -> str:
-        if kind is yaml.ScalarNode:
-            return tag_of(value) if implicit[0] else TEXT
-        return f'{TAG}seq' if kind is yaml.SequenceNode else f'{TAG}map'
-
-
-class _Dumper(_Grammar, getattr(yaml, 'CSafeDumper', yaml.SafeDumper)):  # type: ignore[misc]
-    """A YAML dumper that writes text of several lines as a block, and no anchors."""
-
-    def ignore_aliases(self, data: Any) -> bool:
-        return True
-
-
-def _text_node(dumper: Any, text: str) -> Any:
-    """Represent a string as Go does: a block for several lines, double quotes if it would be read as another type."""
-    style = None
-    if '\n' in text:
-        style = '|'
-    elif tag_of(text) != TEXT or _QUOTED.fullmatch(text):
-        style = '"'
-    return dumper.represent_scalar(TEXT, text, style=style)
-
-
-def _float_node(dumper: Any, value: float) -> Any:
-    if value.is_integer() and int(value) in _INTEGERS:
-        return dumper.represent_int(int(value))
-    return dumper.represent_scalar(f'{TAG}float', repr(value))
-
-
-_Dumper.add_representer(str, _text_node)
-_Dumper.add_representer(float, _float_node)
 
 
 def _documents(reader: yamltree.Reader, text: bytes | str) -> Iterator[yamltree.Document]:
@@ -330,9 +305,68 @@ def _contents(value: Any) -> Iterable[Any]:
 
 
 def dump(value: Any, *, sort_keys: bool = True) -> str:
-    """One document in block style."""
-    return str(
-        yaml.dump(
-            value, Dumper=_Dumper, default_flow_style=False, allow_unicode=True, width=1_000_000, sort_keys=sort_keys
-        )
-    )
+    """One document in block style, without anchors. Raises TypeError for a value that JSON lacks."""
+    return ''.join(dump_in_pieces(value, sort_keys=sort_keys))
+
+
+def dump_in_pieces(value: Any, *, sort_keys: bool = True) -> Iterator[str]:
+    """The text of `dump`, in pieces that each take a few milliseconds."""
+    written: list[str] = []
+    emit = _EMITTER(SimpleNamespace(write=written.append, encoding=None), allow_unicode=True, width=1_000_000).emit
+    emit(yaml.StreamStartEvent())
+    emit(yaml.DocumentStartEvent(explicit=False))
+    for count, event in enumerate(_events_of(value, sort_keys), 1):
+        emit(event)
+        if not count % _PIECE_EVENTS:
+            yield ''.join(written)
+            written.clear()
+    emit(yaml.DocumentEndEvent(explicit=False))
+    yield ''.join(written)
+
+
+def _events_of(value: Any, sort_keys: bool) -> Iterator[yaml.Event]:
+    texts: dict[str, yaml.Event] = {}
+    unfinished: list[tuple[Iterator[Any], yaml.Event | None]] = [(iter((value,)), None)]
+    while unfinished:
+        items, end = unfinished[-1]
+        for item in items:
+            if isinstance(item, str):
+                if len(unfinished) > _BLOCK_DEPTH_MAX:
+                    yield _text_event(item, of_lines='"')
+                else:
+                    yield texts.get(item) or texts.setdefault(item, _text_event(item, of_lines='|'))
+            elif isinstance(item, dict):
+                yield _MAP_START
+                pairs = sorted(item.items(), key=itemgetter(0)) if sort_keys else item.items()
+                unfinished.append((chain.from_iterable(pairs), _MAP_END))
+                break
+            elif isinstance(item, list | tuple):
+                yield _LIST_START
+                unfinished.append((iter(item), _LIST_END))
+                break
+            else:
+                yield yaml.ScalarEvent(None, None, (True, True), _plain(item))
+        else:
+            unfinished.pop()
+            if end:
+                yield end
+
+
+def _text_event(text: str, *, of_lines: str) -> yaml.Event:
+    """A string as Go writes it: in double quotes if it would be read as another type. of_lines: the style for lines."""
+    style = None
+    if '\n' in text:
+        style = of_lines
+    elif tag_of(text) != TEXT or _QUOTED.fullmatch(text):
+        style = '"'
+    return yaml.ScalarEvent(None, None, (True, True), str(text), style=style)
+
+
+def _plain(value: Any) -> str:
+    if value is None or isinstance(value, bool):
+        return json.dumps(value)
+    if isinstance(value, int) or (isinstance(value, float) and value.is_integer() and int(value) in _INTEGERS):
+        return str(int(value))
+    if isinstance(value, float):
+        return repr(value)
+    raise TypeError(f'YAML cannot have a value of type {type(value).__name__}')

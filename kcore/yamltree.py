@@ -11,12 +11,16 @@ from typing import Any, NamedTuple
 
 import yaml
 
+from kcore.effort import spend
+
 DEPTH_MAX = 254
 """The deepest nesting of lists and maps. orjson writes no deeper one."""
 ALIASED_MAX = 400_000
 """The weight that aliases may add to a stream, beyond ten times the weight of what it spells out."""
 _TEXT_PER_WEIGHT = 64
 """Each value weighs 1, and a text weighs 1 more for this many characters."""
+_WEIGHT_EFFORT = 8
+"""What the reader's caller will spend on a weight of 1, in the unit of `kcore.effort`."""
 _PARSER = getattr(yaml, 'CSafeLoader', yaml.SafeLoader)
 MERGE = object()
 """The value of the plain scalar `<<`."""
@@ -156,6 +160,7 @@ class Reader:
             name = f"anchor '{event.anchor}'"
             problem = f'{name} value contains itself' if event.anchor in self._anchors else f'unknown {name} referenced'
             raise Refused(problem, event, in_go=f'yaml: {problem}')
+        spend(_WEIGHT_EFFORT * item.weight)
         self._alias_budget -= item.weight
         if self._alias_budget < 0:
             problem = 'document contains excessive aliasing'

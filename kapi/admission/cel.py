@@ -10,11 +10,13 @@ from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.library.times import Duration, Timestamp
 from kcore.cel.values import EvalError, OptionalValue, type_name
+from kcore.effort import spend
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 
 MESSAGE_CHARS_MAX = 5 * 1024
 """A longer result of a messageExpression is not used."""
+_VALUE_EFFORT = 32
 
 
 class CelError(Exception):
@@ -112,6 +114,8 @@ class _Variables(Mapping[str, Any]):
 
 
 def _json(value: Any) -> Any:
+    """A result as JSON. Its parts may be shared, so it can be far larger than its cost suggests."""
+    spend(_VALUE_EFFORT + (len(value) if isinstance(value, str | bytes) else 0))
     match value:
         case None | bool() | str() | float():
             return value

@@ -10,6 +10,7 @@ from kapi.admission.chain import Attributes
 from kapi.authn.user import AUTHENTICATED, User
 from kapi.authz import union
 from kapi.errors import Forbidden
+from kapi.worker import Worker
 from kcore.cel.library.authorizer import AuthorizationCheck, Authorizer, Decision, ResourceCheck
 
 DECISIONS_MAX = 100
@@ -21,9 +22,10 @@ class Undecided(Exception):
 
 
 class Decisions:
-    """The authorization decisions made for one write."""
+    """The authorization decisions made for one write, and the evaluations that may need them."""
 
-    def __init__(self, authz: union.Authorizers, a: Attributes) -> None:
+    def __init__(self, authz: union.Authorizers, worker: Worker, a: Attributes) -> None:
+        self.worker = worker
         self._authz = authz
         self._a = a
         self._made: dict[union.AccessRequest, Decision] = {}
@@ -86,18 +88,22 @@ class Decisions:
         return User(f'system:serviceaccount:{namespace}:{name}', groups)
 
     async def during[T](self, work: Callable[[], T]) -> T:
-        """Run `work`, and repeat it after making each authorization decision that it lacked.
+        """Run `work` as a step of the request, and repeat it after making each authorization decision that it lacked.
 
         Its warnings and annotations count once.
         """
         a = self._a
-        warned = list(a.warnings)
+        warned = len(a.warnings)
         noted = dict(a.annotations)
+
+        def attempt() -> T:
+            del a.warnings[warned:]
+            a.annotations.clear()
+            a.annotations.update(noted)
+            return work()
+
         while True:
             try:
-                return work()
+                return await self.worker.run(a.load, attempt)
             except Undecided:
-                a.warnings[:] = warned
-                a.annotations.clear()
-                a.annotations.update(noted)
                 await self.settle()

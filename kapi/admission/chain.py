@@ -21,6 +21,7 @@ from kapi.registry.strategy import FieldPath
 from kapi.storage.base import StorageError
 from kapi.storage.cache import Cache
 from kapi.storage.resource import ResourceCache
+from kapi.worker import Load
 from kcore.meta import names
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -71,6 +72,7 @@ class Attributes:
     """Whether a webhook or policy has patched the object."""
     empties: Sequence[FieldPath] = ()
     """See `Write.empties`."""
+    load: Load = field(default_factory=Load)
     named_in_url: bool = True
     """False for a POST of a new object; true also for a PUT or an apply that creates one."""
 

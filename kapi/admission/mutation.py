@@ -7,11 +7,13 @@ from kapi.admission.chain import Attributes
 from kapi.admission.reinvocation import Reinvocation
 from kapi.admission.versions import check_version, take_over
 from kapi.errors import BadRequest, InternalError, UndecodableObject
+from kapi.registry.encoding import weigh
 from kapi.registry.normal import SchemaConformer, normalise
 from kapi.registry.options import FieldValidation
 from kapi.schemas.builtin import builtin_definitions
 from kapi.schemas.decode import DecodeError, as_object
 from kapi.storage.codec import clone
+from kapi.worker import Worker
 from kcore import gostruct
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
@@ -49,9 +51,10 @@ def begin(a: Attributes) -> Reinvocation:
 
 
 def decoded(seen: Attributes, patched: Obj, conform: SchemaConformer, validation: FieldValidation = 'Ignore') -> Obj:
-    """Decode the result of a patch of `seen.obj`. Raises InternalError."""
+    """Decode the result of a patch of `seen.obj`. Raises InternalError, and what `weigh` does."""
     try:
         as_object(patched)
+        weigh(patched, seen.old, seen.load)
         if seen.kind.edition:
             return _custom(seen.object_type, patched, conform)
         _check_type(seen, patched)
@@ -66,7 +69,7 @@ def decoded(seen: Attributes, patched: Obj, conform: SchemaConformer, validation
         raise InternalError(e.why if isinstance(e, UndecodableObject) else str(e)) from None
 
 
-async def adopt(a: Attributes, seen: Attributes, obj: Obj) -> None:
+async def adopt(a: Attributes, seen: Attributes, obj: Obj, worker: Worker) -> None:
     """Make a decoded object, which has the version of `seen`, the object of the write, and fill in its defaults."""
     assert a.obj is not None
     assert seen.obj is not None
@@ -76,12 +79,12 @@ async def adopt(a: Attributes, seen: Attributes, obj: Obj) -> None:
     if a.subresource_type is not None:
         return
     if seen is a or a.kind.edition:
-        seen.kind.strategy.default_patched(seen.obj)
+        await worker.run(a.load, seen.kind.strategy.default_patched, seen.obj)
     await take_over(a, seen)
     if seen is not a and not a.kind.edition:  # an alias has the defaults of its stored kind
-        a.kind.strategy.default_patched(a.obj)
+        await worker.run(a.load, a.kind.strategy.default_patched, a.obj)
     if seen is not a or not a.kind.strategy.keeps_normal_form:
-        normalise(a.kind, a.obj)
+        await worker.run(a.load, normalise, a.kind, a.obj)
 
 
 def end(a: Attributes, plugin: str, conform: SchemaConformer) -> None:

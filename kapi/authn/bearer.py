@@ -5,6 +5,7 @@ Source: apiserver pkg/authentication/{request/bearertoken,request/websocket,toke
 
 import hashlib
 from collections.abc import Sequence
+from itertools import chain
 
 from kapi.authn.identity import BadToken, TokenAuthenticator, TokenInfo
 from kapi.authn.jws import from_base64url
@@ -15,6 +16,9 @@ WEBSOCKET_PREFIX = 'base64url.bearer.authorization.k8s.io.'
 EXTRA_SPACE = 'the provided Authorization header contains extra space before the bearer token, and is ignored'
 CACHED_MAX = 4_096
 """The most results in a token cache; the oldest is evicted first."""
+CACHED_BYTES_MAX = 64 * 1024 * 1024
+"""About the most memory of their users. A webhook may name any number of groups."""
+_TEXT_BYTES = 64
 
 
 class TokenUnion:
@@ -48,6 +52,7 @@ class TokenCache:
         self._unknown_s = unknown_s
         self._results: dict[bytes, tuple[float, TokenInfo | None]] = {}
         """Each result with its expiry. The keys are hashes, so that no token outlasts its request in memory."""
+        self._size = 0
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenInfo | None:
         key = hashlib.sha256(repr((token, *audiences)).encode()).digest()
@@ -55,13 +60,26 @@ class TokenCache:
         if cached is not None and cached[0] > self._clock.monotonic():
             return cached[1]
         found = await self._inner.authenticate_token(token, audiences)
-        self._results.pop(key, None)
+        self._forget(key)
         ttl_s = self._unknown_s if found is None else self._accepted_s
         if ttl_s:
-            if len(self._results) >= CACHED_MAX:
-                self._results.pop(next(iter(self._results)))
+            self._size += _size_of(found)
+            while self._results and (len(self._results) >= CACHED_MAX or self._size > CACHED_BYTES_MAX):
+                self._forget(next(iter(self._results)))
             self._results[key] = self._clock.monotonic() + ttl_s, found
         return found
+
+    def _forget(self, key: bytes) -> None:
+        if key in self._results:
+            self._size -= _size_of(self._results.pop(key)[1])
+
+
+def _size_of(found: TokenInfo | None) -> int:
+    if found is None:
+        return 0
+    user = found.user
+    texts = [user.name, user.uid, *user.groups, *user.extra, *chain.from_iterable(user.extra.values())]
+    return sum(map(len, texts)) + _TEXT_BYTES * len(texts)
 
 
 def header_token(authorization: str, warnings: list[str]) -> str:

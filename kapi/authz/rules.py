@@ -8,6 +8,7 @@ from typing import NamedTuple, Protocol, runtime_checkable
 
 from kapi.authn.user import User
 from kapi.authz.union import AccessRequest, Authorizers
+from kcore.effort import spend
 from kcore.meta.objects import Obj
 
 TARGETS_KEPT = 256
@@ -101,6 +102,7 @@ def uncovered_rules(wanted: Sequence[PolicyRule], held: Sequence[PolicyRule]) ->
     def names_held(verb: str, group: str, resource: str) -> frozenset[str] | None:
         """The object names for which `held` grants this verb on this resource; None means all names."""
         subresource = resource.partition('/')[2]
+        spend(len(held))
         # `*/scale` grants that subresource of every resource.
         patterns = (resource, '*', f'*/{subresource}') if subresource else (resource, '*')
         rules = [r for p in patterns for r in by_resource.get(p, ()) if _has(r.verbs, verb) and _has(r.groups, group)]
@@ -109,10 +111,12 @@ def uncovered_rules(wanted: Sequence[PolicyRule], held: Sequence[PolicyRule]) ->
 
     for rule in wanted:
         for verb, path in product(rule.verbs, rule.paths):
+            spend(4 + 4 * len(of_paths))
             is_held = any(_has(r.verbs, verb) and _path_matches(r.paths, path) for r in of_paths)
             if not is_held:
                 yield PolicyRule((verb,), paths=(path,))
         for verb, group, resource in product(rule.verbs, rule.groups, rule.resources):
+            spend(4 + len(rule.names))
             names = names_held(verb, group, resource)
             if names is None:
                 continue

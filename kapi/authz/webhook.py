@@ -27,6 +27,8 @@ log = structlog.get_logger('kapi.authz.webhook')
 KIND = 'SubjectAccessReview'
 CACHED_MAX = 4_096
 """The most cached responses; the oldest is evicted first. Keys are hashes, because a review can have megabytes."""
+REASON_CHARS_MAX = 4_096
+"""The length to which a response's reason is cut, since it is cached."""
 
 
 @dataclass(frozen=True)
@@ -100,7 +102,7 @@ class WebhookAuthorizer:
             raise RemoteError(f'invalid response of the authorization webhook: {e}') from None
         if response.kind not in {'', KIND} or response.api_version not in {'', api_version}:
             raise RemoteError(f'the response of the authorization webhook is no {KIND} of {api_version}')
-        return response.status
+        return _Status(response.status.allowed, response.status.denied, response.status.reason[:REASON_CHARS_MAX])
 
 
 def _spec(a: AccessRequest) -> Obj:

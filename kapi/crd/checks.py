@@ -19,6 +19,7 @@ from kapi.crd.values import MISSING, Judge
 from kapi.registry.broken import forbidden, invalid
 from kapi.registry.strategy import Invalid
 from kapi.schemas.builtin import builtin_definitions
+from kapi.schemas.sizes import in_path
 from kapi.schemas.structural import (
     EMBEDDED_RESOURCE,
     LIST_TYPE,
@@ -105,7 +106,9 @@ class _Walk:
         for key, below in (props.get('properties') or {}).items():
             if depth == SCHEMA_DEPTH_MAX or not _PLAIN_LEAF.issuperset(below) or below.get('type') not in _PLAIN_TYPES:
                 inner = _metadata(context, key, level) if resource and key in TYPE_META else context
-                self.visit(below, f'{at}.properties[{key}]', FIELD, inner, decl and decl.child(key), depth=depth + 1)
+                self.visit(
+                    below, f'{at}.properties[{in_path(key)}]', FIELD, inner, decl and decl.child(key), depth=depth + 1
+                )
         if level != ROOT and _PLAIN_STRUCT.issuperset(props) and props.get('type') in _PLAIN_TYPES:
             return
         self._below(props, at, depth + 1, context, decl and decl.items)
@@ -152,8 +155,6 @@ class _Walk:
 
 def _unsupported_parts(props: SchemaProps, at: str) -> Iterator[tuple[SchemaProps, str]]:
     """Yield the subschemas under unsupported keywords, each with its path.
-
-    They are refused anyway, but upstream reports their errors too.
 
     They are refused anyway, but upstream reports their errors too.
     """

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from kapi.crd.values import MISSING, places
+from kapi.errors import first_causes
 from kapi.registry.broken import errors_from_complaints, invalid, required
 from kapi.registry.metadata import validate_embedded
 from kapi.registry.strategy import Invalid
@@ -24,9 +25,11 @@ def check_embedded(gates: Gates, props: SchemaProps, new: Any, old: Any, at: str
 
     Those that the stored object has too are tolerated, so that it can still be updated.
     """
-    found = list(_errors(gates, props, new, at))
-    stored = set(_errors(gates, props, old, at)) if found and old is not MISSING else ()
-    return (error for error in found if error not in stored)
+    found = first_causes(_errors(gates, props, new, at))
+    if found and old is not MISSING:
+        stored = set(_errors(gates, props, old, at))
+        found = first_causes(error for error in _errors(gates, props, new, at) if error not in stored)
+    return iter(found)
 
 
 def _errors(gates: Gates, props: SchemaProps, obj: Any, at: str) -> Iterator[Invalid]:

@@ -23,6 +23,7 @@ from kapi.server.schemas import Schemas
 from kapi.storage.cache import Cache
 from kapi.storage.entries import CacheEntry
 from kapi.storage.follower import ChangeFollower
+from kapi.worker import Worker
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import Gap
 from kcore.meta.gvk import Resource
@@ -56,6 +57,7 @@ class CrdRegistrar:
         new_uid: Callable[[], str],
         *,
         gaps: GapRecorder | None,
+        worker: Worker,
     ) -> None:
         self._cache = cache
         self._catalog = catalog
@@ -63,6 +65,7 @@ class CrdRegistrar:
         self._transport = transport
         self._new_uid = new_uid
         self._gaps = gaps
+        self._worker = worker
         self.stranded: dict[str, Stranded] = {}
         """The objects of removed versions, by the prefix of their keys. It is usually empty."""
         self._follower = ChangeFollower(cache.resource(CRD_PREFIX), self._changed)
@@ -143,7 +146,7 @@ class CrdRegistrar:
 
     def _converter(self, crd: Obj) -> Converter:
         if get_path(crd, 'spec.conversion.strategy') == 'Webhook':
-            return Webhook(crd, self._transport, self._new_uid)
+            return Webhook(crd, self._transport, self._new_uid, self._worker)
         return Renaming()
 
     def _drop(self, known: Known) -> None:

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from kapi.registry.broken import invalid, too_long
+from kapi.schemas import sizes
 from kapi.webhook_call import WebhookStatus
 from kcore import gostruct
 from kcore.meta import names
@@ -91,6 +92,8 @@ def _checked(before: Obj, after: Any, api_version: str, index: int) -> Obj:
         if got != expected:
             why = f'invalid {what} (expected {expected}, received {got})'
             raise BadConversion(f'returned invalid object at index {index}: {why}')
+    if sizes.is_too_deep(after) and not sizes.is_too_deep(before):
+        raise BadConversion(f'returned invalid object at index {index}: {sizes.TooDeep()}')
     metadata = dict(before.get('metadata') or {})  # an apply also sends parts of an object
     given = head.metadata
     for what, got in (('name', given.name), ('namespace', given.namespace), ('UID', given.uid)):

@@ -13,6 +13,7 @@ import orjson
 from kapi.cel.schemas import to_cel
 from kapi.crd.paths import BadPath, resolve_field_path
 from kapi.crd.values import MISSING, NO_FIELD, paired, printed, step, unchanged
+from kapi.errors import CAUSES_MAX, Tally
 from kapi.registry.strategy import Cause, Invalid
 from kapi.schemas.structural import SchemaProps
 from kcore.caches import sized_cache
@@ -20,6 +21,7 @@ from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.parser import parse
 from kcore.cel.values import OPTIONAL_NONE, EvalError, NoOverload, OptionalValue
+from kcore.effort import spend
 from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.equality import equal
@@ -167,6 +169,7 @@ class Evaluation:
         self._converted: dict[tuple[int, int], Any] = {}
         self._broken: list[Invalid] = []
         self.spared: list[Invalid] = []
+        self._tally = Tally()
 
     def run(self, node: RuleNode, new: Any, old: Any, at: str = '') -> list[Invalid]:
         """Broken rules, outermost first. `old` is MISSING on create and where elements cannot be correlated."""
@@ -186,6 +189,7 @@ class Evaluation:
             return
         if self._ratchet and old is not MISSING:
             same = _Once(partial(unchanged, node.props, new, old))
+        spend(len(node.rules))
         rules = [rule for rule in node.rules if rule.mentions_old or not known]
         if rules:
             given = to_cel(node.props, new, self._converted, self._gates)
@@ -212,8 +216,12 @@ class Evaluation:
         try:
             if self.budget.evaluate(rule.source, names) is not True:
                 where = '.'.join(filter(None, (at, rule.field_path))) or NO_FIELD
-                found = self.spared if not rule.mentions_old and same() else self._broken
-                found.append(_refusal(rule, where, self._subject(kind, value), self._message(rule, names)))
+                error = _refusal(rule, where, self._subject(kind, value), self._message(rule, names))
+                spend(len(error.message) // 8)
+                if rule.mentions_old or not same():
+                    self._refuse(error)
+                elif len(self.spared) < CAUSES_MAX:
+                    self.spared.append(error)
             return
         except OverBudget as e:
             self._stopped = True
@@ -224,7 +232,11 @@ class Evaluation:
             why += f' for rule: {named}'
         except (EvalError, CompileError) as e:
             why = f'{e} evaluating rule: {named}'
-        self._broken.append(Invalid(at or NO_FIELD, f'Invalid value: "{kind}": {why}'))
+        self._refuse(Invalid(at or NO_FIELD, f'Invalid value: "{kind}": {why}'))
+
+    def _refuse(self, error: Invalid) -> None:
+        self._broken.append(error)
+        self._stopped |= self._tally.is_last(error)
 
     def _subject(self, kind: str, value: Any) -> str:
         """The part of a failed rule's error that shows the value or its type, with a leading colon."""

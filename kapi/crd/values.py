@@ -16,8 +16,10 @@ from typing import Any
 import orjson
 
 from kapi.crd.formats import number_format, number_range, text_check
+from kapi.errors import first_causes
 from kapi.registry.broken import duplicate, format_value, required, too_long, too_many
 from kapi.registry.strategy import Cause, Invalid
+from kapi.schemas.sizes import in_path, values_in
 from kapi.schemas.structural import (
     INT_OR_STRING,
     LIST_KEYS,
@@ -28,6 +30,7 @@ from kapi.schemas.structural import (
     child_schemas,
 )
 from kcore.cel.library.conversions import to_string
+from kcore.effort import spend
 from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import patterns
@@ -37,6 +40,10 @@ MISSING: Any = object()
 """Marks that there is no old value, or that none can be matched with the new element."""
 NO_FIELD = '<nil>'
 """The field of an error about the whole object."""
+_VISIT_EFFORT = 24
+_FEW_CHECKS = 16
+_QUICK_CHECKS_MAX = 1_000_000
+"""The compiled validator holds the GIL. `Judge` decides alone on an object that may need more checks than this."""
 _INT64 = range(-(2**63), 2**63)
 _EXACT_MAX = 2**53 - 1
 _TYPE_NAMES = {type(None): 'null', bool: 'boolean', str: 'string', int: 'integer', float: 'number', list: 'array'}
@@ -70,10 +77,17 @@ class Values:
         except ValueError:  # Kubernetes allows more than draft 4, such as an enum that repeats a value
             return lambda _: False
 
+    @cached_property
+    def _checks(self) -> int:
+        return _checks_of_value(self.props)
+
+    def _is_quick(self, obj: Any) -> bool:
+        return self._checks <= _FEW_CHECKS or self._checks * values_in(orjson.dumps(obj)) <= _QUICK_CHECKS_MAX
+
     def validate(self, new: Any, old: Any = MISSING, *, only: str = '') -> list[Invalid]:
         """Every broken rule of `new`, or of its field `only`; `old` is the stored object on an update."""
         try:
-            if self._accepts(new):
+            if self._is_quick(new) and self._accepts(new):
                 return []
         except ValueError:  # the quick test does not take all values, such as a WholeFloat
             pass
@@ -88,7 +102,16 @@ class Values:
         """Errors for duplicates in a set or a keyed list. If the stored object has a duplicate, all are tolerated."""
         if self._unique is None or not _repeats(self._unique, new):
             return []
-        return [] if _repeats(self._unique, old) else list(_repeated(self.props, new))
+        return [] if _repeats(self._unique, old) else first_causes(_repeated(self.props, new))
+
+
+def _checks_of_value(props: SchemaProps) -> int:
+    """The most checks that a schema makes of one value: its alternatives, and the entries of their lists."""
+    parts = [part for word in ('allOf', 'anyOf', 'oneOf') for part in props.get(word) or ()]
+    if 'not' in props:
+        parts.append(props['not'])
+    own = 1 + len(props.get('enum') or ()) + len(props.get('required') or ())
+    return max([own, *map(_checks_of_value, child_schemas(props))]) + sum(map(_checks_of_value, parts))
 
 
 def _towards_unique_lists(props: SchemaProps) -> SchemaProps | None:
@@ -229,6 +252,7 @@ class Judge:
 
     def errors(self, props: SchemaProps, value: Any, old: Any = MISSING, at: str = '') -> list[Invalid]:
         self._visits += 1
+        spend(_VISIT_EFFORT + 4 * len(props.get('enum') or ()) + len(props.get('required') or ()) + len(at) // 256)
         if type(value) is WholeFloat:
             value = int(value)
         elif type(value) is int and value not in _INT64:
@@ -244,15 +268,18 @@ class Judge:
             case int() | float():
                 found += self._number(props, value, at)
             case list():
-                found += self._list(props, value, old, at)
+                found += first_causes(self._list(props, value, old, at))
         if props.get('enum') and not any(_is_choice(value, choice) for choice in props['enum']):
             choices = ', '.join(format_value(e if isinstance(e, str) else format_value(e)) for e in props['enum'])
             given = printed_null(self._gates) if value is None else printed(value)
             why = f'Unsupported value: {given}: supported values: {choices}'
             found.append(Invalid(self._field(at), why, 'FieldValueNotSupported'))
         if isinstance(value, dict):
-            found += self._object(props, value, old, at)
-        return [] if not found or unchanged(props, value, old) else list(dict.fromkeys(found))
+            found += first_causes(self._object(props, value, old, at))
+        if not found:
+            return []
+        spend(sum(len(error.field) + len(error.message) for error in found) // 8)
+        return [] if unchanged(props, value, old) else list(dict.fromkeys(found))
 
     def _field(self, at: str) -> str:
         return '.'.join(filter(None, (self._base, at.removeprefix('.')))) or NO_FIELD
@@ -333,7 +360,7 @@ class Judge:
             below = child_schema(props, key)
             if below is not None:
                 before = old.get(key, MISSING) if isinstance(old, dict) else MISSING
-                yield from self.errors(below, item, before, f'{at}.{key}' if at else key)
+                yield from self.errors(below, item, before, f'{at}.{in_path(key)}' if at else in_path(key))
             elif props.get('additionalProperties') is False:
                 yield Invalid(
                     self._field(at), f'Invalid value: {format_value(key)}: {at}.{key} in body is a forbidden property'
@@ -392,11 +419,12 @@ def unchanged(props: SchemaProps, new: Any, old: Any) -> bool:
     return old is not MISSING and equal(old, new)
 
 
-def _key(props: SchemaProps, item: Any) -> bytes:
+def _key(props: SchemaProps, item: Any) -> str:
     """The identity of an element of a set or a keyed list."""
     if props[LIST_TYPE] == 'map':
+        spend(len(props.get(LIST_KEYS) or ()))
         item = {key: item[key] for key in props.get(LIST_KEYS) or () if key in item} if isinstance(item, dict) else {}
-    return orjson.dumps(item, option=orjson.OPT_SORT_KEYS)
+    return orjson.dumps(item, option=orjson.OPT_SORT_KEYS).decode()  # orjson's bytes keep a larger buffer
 
 
 def paired(props: SchemaProps, new: list[Any], old: Any) -> list[tuple[Any, Any]]:
@@ -410,8 +438,8 @@ def paired(props: SchemaProps, new: list[Any], old: Any) -> list[tuple[Any, Any]
 def step(props: SchemaProps, at: str, key: str) -> str:
     """The path of a field, or of an entry of a map."""
     if key not in (props.get('properties') or ()):
-        return f'{at}[{key}]'
-    return f'{at}.{key}' if at else key
+        return f'{at}[{in_path(key)}]'
+    return f'{at}.{in_path(key)}' if at else in_path(key)
 
 
 def places(props: SchemaProps, value: Any, at: str = '') -> Iterator[tuple[SchemaProps, Any, str]]:
@@ -439,7 +467,7 @@ def _repeated(root: SchemaProps, obj: Any) -> Iterator[Invalid]:
                 why = 'must be an object for an array of list-type map'
                 yield Invalid(f'{at}[{odd[0]}]', f'Invalid value: {printed(value[odd[0]])}: {why}')
                 continue
-        seen = Counter[bytes]()
+        seen = Counter[str]()
         for i, key in enumerate(map(partial(_key, props), value)):
             seen[key] += 1
             if seen[key] == 2:

@@ -8,20 +8,23 @@ from collections.abc import Callable, Sequence
 from kapi.backends import Backend, BackendTransport
 from kapi.crd.review import KIND, BadConversion, converted_objects
 from kapi.errors import ConversionFailed
+from kapi.schemas.sizes import is_heavy
 from kapi.webhook_call import NoResponse, post_review
+from kapi.worker import Load, Worker
 from kcore.meta.objects import Obj
 
 TIMEOUT_S = 30
 """Upstream's deadline of one conversion."""
-RESPONSE_BYTES_MAX = 64 * 1024 * 1024
-"""A larger answer is an error; a list of objects may be large."""
+RESPONSE_BYTES_MAX = 8 * 1024 * 1024
+"""How much longer than the review a response may be. A review has about 500 kB, or one larger object."""
 REVIEW_VERSIONS = ('v1', 'v1beta1')
 
 
 class Webhook:
     """One definition's conversion webhook."""
 
-    def __init__(self, crd: Obj, transport: BackendTransport, new_uid: Callable[[], str]) -> None:
+    def __init__(self, crd: Obj, transport: BackendTransport, new_uid: Callable[[], str], worker: Worker) -> None:
+        self._worker = worker
         webhook = crd['spec']['conversion']['webhook']
         self._backend = Backend.of_webhook(webhook['clientConfig'], TIMEOUT_S)
         self._version = next((v for v in webhook.get('conversionReviewVersions') or () if v in REVIEW_VERSIONS), 'v1')
@@ -45,7 +48,9 @@ class Webhook:
             body = await post_review(
                 self._transport, self._backend, review, timeout_s=TIMEOUT_S, bytes_max=RESPONSE_BYTES_MAX
             )
-            return converted_objects(review, body)
+            load = Load()
+            load.is_heavy = is_heavy(body)
+            return await self._worker.run(load, converted_objects, review, body)
         except NoResponse as e:
             raise ConversionFailed(f'{webhook} failed: {e}') from None
         except BadConversion as e:

@@ -12,6 +12,7 @@ from kapi.history.fields import is_status, masked
 from kapi.history.reader import PAST, SEARCH_VERSIONS_MAX, Reader
 from kapi.history.records import LEASE_PREFIX, MILESTONE, Record, time_text
 from kapi.storage.cache import REGISTRY
+from kapi.storage.codec import encode_wrapper
 from kapi.storage.scans import ENTRY_ROWS, ROW_BYTES
 from kcore.meta.objects import Obj, uid_of
 from kcore.pacing import Pacer
@@ -37,7 +38,7 @@ async def history(reader: Reader, ref: Ref, *, since: int, before: int, limit: i
                 break
             if change.record.rv < before and (status or not change.status_only):
                 item = change.json(with_values=with_values) | ({'content': change.new} if objects else {})
-                size += max(len(orjson.dumps(item)), len(change.record.value))  # the latter bounds the decoding
+                size += max(len(encode_wrapper(item)), len(change.record.value))  # the latter bounds the decoding
                 if len(found) == limit or (found and size > ANSWER_BYTES_MAX):
                     return {'changes': found, 'more': True}
                 found.append(item)
@@ -68,7 +69,7 @@ async def diff(reader: Reader, refs: Sequence[Ref], start: int, end: int, *, sta
             if item:
                 if in_full.isdisjoint((ref, ref._replace(name=''), Ref(ref.resource))):
                     item['fields'] = [*map(masked, item['fields'])]
-                size += len(orjson.dumps(item))
+                size += len(encode_wrapper(item))
                 if len(items) == DIFF_ITEMS_MAX or (items and size > ANSWER_BYTES_MAX):
                     return {'items': items, 'more': True}
                 items.append(item | {'author': _author(reader, ref, item, start, end)})

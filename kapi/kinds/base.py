@@ -9,7 +9,7 @@ from typing import Any
 import orjson
 
 from kapi.kinds.empties import refusable_empties
-from kapi.kinds.field import Field, Root
+from kapi.kinds.field import BoundedRoot, Enough, Field, Root
 from kapi.kinds.gates import drop_gated
 from kapi.registry.strategy import FieldPath, Invalid, Strategy
 from kcore.meta import names
@@ -78,20 +78,14 @@ class BuiltinStrategy(Strategy):
 
     def new_errors(self, new: Obj, old: Obj, *checks: Callable[[Field], None]) -> Iterator[Invalid]:
         """The errors of an update, except those that the unchanged stored object would have too."""
-        found = self.errors(new, old, *checks)
-        if found:
+        if self._run(new, old, checks):
             old = self._defaulted(old)
-            stored = set(self._run(old, old, checks))
+            stored = set(_errors(Root(old, old, self.gates), checks))
+            found = _errors(BoundedRoot(new, old, self.gates, stored), checks)
             yield from (error for error in found if error not in stored)
 
     def _run(self, new: Obj, old: Obj | None, checks: Iterable[Callable[[Field], None]]) -> list[Invalid]:
-        root = Root(new, old, self.gates)
-        try:
-            for check in checks:
-                check(root)
-        except QuantityError as error:  # the schema checks the syntax of a quantity, but not its length
-            root.report(Invalid('[]', f'Invalid value: {error}'))
-        return root.errors
+        return _errors(BoundedRoot(new, old, self.gates), checks)
 
     def _defaulted(self, stored: Obj) -> Obj:
         obj: Obj = orjson.loads(orjson.dumps(stored))
@@ -116,6 +110,17 @@ class PlainStrategy(BuiltinStrategy):
     """A kind that has no `metadata.generation`."""
 
     generation = False
+
+
+def _errors(root: Root, checks: Iterable[Callable[[Field], None]]) -> list[Invalid]:
+    try:
+        for check in checks:
+            check(root)
+    except QuantityError as error:  # the schema checks the syntax of a quantity, but not its length
+        root.errors.append(Invalid('[]', f'Invalid value: {error}'))
+    except Enough:
+        pass
+    return root.errors
 
 
 def check_names(metadata: Field, check: names.NameCheck) -> None:

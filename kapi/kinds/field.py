@@ -3,10 +3,11 @@
 Reading never fails: an absent field has the value None, and so have its children. Paths are built only for errors.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from decimal import Decimal
 from typing import Any
 
+from kapi.errors import Tally
 from kapi.kinds.compare import differences
 from kapi.registry import broken
 from kapi.registry.strategy import Invalid
@@ -343,6 +344,27 @@ class Root(Field):
     @property
     def reported(self) -> int:
         return len(self.errors)
+
+
+class Enough(Exception):
+    """Ends the checks of an object that has enough errors for a 422."""
+
+
+class BoundedRoot(Root):
+    """A root that raises Enough. Errors that are `tolerated` do not count towards that."""
+
+    __slots__ = ('_tally', '_tolerated')
+
+    def __init__(self, value: Obj, old: Obj | None, gates: Gates, tolerated: Container[Invalid] = ()) -> None:
+        Root.__init__(self, value, old, gates)
+        self._tolerated = tolerated
+        self._tally: Tally | None = None
+
+    def report(self, error: Invalid) -> None:
+        self.errors.append(error)
+        self._tally = self._tally or Tally()
+        if error not in self._tolerated and self._tally.is_last(error):
+            raise Enough
 
 
 def repeated(fields: Iterable[Field], *keys: str) -> Iterator[Field]:

@@ -17,7 +17,7 @@ from kapi.kinds.discovery import endpointslice
 from kapi.loops.triggers import every
 from kapi.registry.catalog import key_prefix
 from kapi.registry.own import OwnWrites
-from kapi.storage import runs
+from kapi.storage import compression, runs
 from kapi.storage.base import KeyExists, KeyMissing, StorageError, Versioned
 from kapi.storage.cache import MASTER_LEASES
 from kcore.contracts.nat64 import in_family
@@ -48,7 +48,7 @@ async def _renew(own: OwnWrites, address: str) -> None:
     stamp = own.clock.wall().isoformat()
     # An API server of 0.8.0 refuses a move to another Kubernetes while a lease lacks `release`.
     lease = {'metadata': {'name': address}, 'renewed': stamp, 'release': own.gates.release}
-    value = orjson.dumps(lease | {runs.FIELD: own.cache.runs.own})
+    value = orjson.dumps(lease | {runs.FIELD: own.cache.runs.own, compression.LEASE_FIELD: True})
 
     async def change(_: Versioned) -> bytes:
         return value

@@ -92,11 +92,11 @@ def drop_repeated_owners(obj: Obj, warnings: list[str], when: str = '') -> None:
     owners = obj['metadata'].get('ownerReferences')
     if not owners or len(owners) == 1:
         return
-    distinct: dict[bytes, Obj] = {}
+    distinct: dict[str, Obj] = {}
     repeated = [
         o.get('uid') or ''
         for o in owners
-        if distinct.setdefault(orjson.dumps(o, option=orjson.OPT_SORT_KEYS), o) is not o
+        if distinct.setdefault(orjson.dumps(o, option=orjson.OPT_SORT_KEYS).decode(), o) is not o
     ]
     if repeated:
         obj['metadata']['ownerReferences'] = list(distinct.values())
@@ -221,7 +221,8 @@ def validate_change(kind: Kind, new: Obj, old: Obj) -> Iterator[Invalid]:
             yield invalid(f'metadata.{field}', given.get(field), 'field is immutable')
     if given.get('finalizers') == stored.get('finalizers'):
         return
-    added = [f for f in given.get('finalizers') or () if f not in (stored.get('finalizers') or ())]
+    known = set(stored.get('finalizers') or ())
+    added = [f for f in given.get('finalizers') or () if f not in known]
     if stored.get('deletionTimestamp') and added:
         listed = ', '.join(f'"{f}"' for f in sorted(added))
         why = (

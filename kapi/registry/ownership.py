@@ -16,6 +16,7 @@ from kapi.registry.versions import Versions, check_types, convert_built_in, conv
 from kapi.registry.write import Part, WriteContext
 from kapi.schemas.normal import zero_value
 from kapi.storage.codec import clone
+from kapi.worker import Worker
 from kcore.env import Env
 from kcore.features import ungated
 from kcore.meta import fields, managers, merging
@@ -31,8 +32,9 @@ UNKNOWN = 'unknown'
 class Ownership:
     """Maintains `metadata.managedFields`. A manager names its fields as the version of its request does."""
 
-    def __init__(self, env: Env, node_of: Callable[[Resource], Node], catalog: Catalog) -> None:
+    def __init__(self, env: Env, node_of: Callable[[Resource], Node], catalog: Catalog, worker: Worker) -> None:
         self._env = env
+        self._worker = worker
         self._node_of = node_of
         self._catalog = catalog
         self._gates = catalog.gates
@@ -86,9 +88,8 @@ class Ownership:
             keeps = self._gates.is_enabled(ungated.MANAGERS_OUTLAST_CONVERSION)
             entries = old['metadata'].get('managedFields') if old and keeps else None
         else:
-            entries = fields.record_update(
-                old, new, node, who, now, has_status=kind.has_status, endpoint=endpoint, elsewhere=elsewhere
-            )
+            record = partial(fields.record_update, has_status=kind.has_status, endpoint=endpoint, elsewhere=elsewhere)
+            entries = await self._worker.run(write.load, record, old, new, node, who, now)
         if entries:
             metadata['managedFields'] = entries
             if key:
@@ -103,9 +104,10 @@ class Ownership:
         """What an update changes in the versions of the other managers. Raises ConversionFailed."""
         node, endpoint = self._endpoint(kind, write)
         who = _manager(kind, write)
-        entries = fields.entries_before(old, new, who, endpoint)
+        run = partial(self._worker.run, write.load)
+        entries = await run(fields.entries_before, old, new, who, endpoint)
         if old is not None and entries and endpoint.is_redefined:
-            check_types(old, node, self._gates)
+            await run(check_types, old, node, self._gates)
         names = {str(entry.get('apiVersion')) for entry in entries} - {who.api_version}
         if not kind.edition:
             names &= endpoint.versions.keys()
@@ -113,7 +115,7 @@ class Ownership:
             return {}
         new = clone(new | {'metadata': {k: v for k, v in new['metadata'].items() if k != 'managedFields'}})
         if kind.edition:
-            kind.strategy.default(new)
+            await run(kind.strategy.default, new)
         live = old or {'apiVersion': who.api_version, 'kind': kind.resource.kind}
         return await self._versions(kind, write).of_update(live, new, names)
 
@@ -124,25 +126,19 @@ class Ownership:
         """
         node, endpoint = self._endpoint(kind, write)
         who = _manager(kind, write)
+        run = self._worker.run
         if old is not None and endpoint.is_redefined:
-            self._check_live(old, node)
+            await run(write.load, self._check_live, old, node)
         try:
             now = self._env.clock.wall()
-            merge = fields.Merge(old, config, node, who, now, has_status=kind.has_status, endpoint=endpoint)
+            begin = partial(fields.Merge, has_status=kind.has_status, endpoint=endpoint)
+            merge = await run(write.load, begin, old, config, node, who, now)
         except merging.FieldsError as e:
             raise BadRequest(f'failed to create typed patch object: {e}') from e
-        elsewhere = None
+        pruned = elsewhere = None
         if endpoint.versions and any(o.manager.api_version in endpoint.versions for o in merge.earlier + merge.others):
             pruned, elsewhere = await self._versions(kind, write).of_apply(merge)
-        else:
-            pruned = merge.pruned()
-        result = merge.settle(pruned, force=bool(write.options.force), elsewhere=elsewhere)
-        if not result.conflicts:
-            return result.merged
-        if all(c.owner.name == addons.ADDON_MANAGER for c in result.conflicts):  # an add-on yields to its replacement
-            return merge.settle(pruned, force=True, elsewhere=elsewhere).merged
-        causes = [c.cause() for c in result.conflicts]
-        raise Conflict(fields.conflict_message(result.conflicts), details={'causes': causes})
+        return await run(write.load, _settled, merge, pruned, elsewhere, bool(write.options.force))
 
     def _check_live(self, live: Obj, node: Node) -> None:
         """Raise PlainError unless the object that an apply changes has the types of its current schema."""
@@ -190,13 +186,28 @@ class Ownership:
         node, endpoint = self._endpoint(kind, write)
         own = kind.resource.api_version
         schemas = {own: node, **endpoint.versions}
+        run = partial(self._worker.run, write.load)
         if kind.definition is not None:
             # Upstream ignores a custom resource's spec or status only in the version of the request.
             compare = partial(fields.OwnershipRules().changes, reset='')
-            return Versions(own, schemas, partial(convert_custom, kind.definition, self._gates, own), compare)
+            return Versions(
+                own, schemas, partial(convert_custom, kind.definition, self._gates, own, run=run), compare, run
+            )
         kinds = {k.resource.api_version: k for k in self._catalog.equivalents(kind)}
         compare = partial(endpoint.changes, reset=endpoint.reset_field(write.subresource, has_status=kind.has_status))
-        return Versions(own, schemas, partial(convert_built_in, kinds, schemas), compare)
+        return Versions(own, schemas, partial(convert_built_in, run, kinds, schemas), compare, run)
+
+
+def _settled(merge: fields.Merge, pruned: Obj | None, elsewhere: dict[str, fields.Changes] | None, force: bool) -> Obj:
+    """The result of an apply. `pruned` is None unless other versions have a say in it. Raises Conflict."""
+    pruned = merge.pruned() if pruned is None else pruned
+    result = merge.settle(pruned, force=force, elsewhere=elsewhere)
+    if not result.conflicts:
+        return result.merged
+    if all(c.owner.name == addons.ADDON_MANAGER for c in result.conflicts):  # an add-on yields to its replacement
+        return merge.settle(pruned, force=True, elsewhere=elsewhere).merged
+    causes = [c.cause() for c in result.conflicts]
+    raise Conflict(fields.conflict_message(result.conflicts), details={'causes': causes})
 
 
 def _manager(kind: Kind, write: WriteContext) -> managers.Manager:

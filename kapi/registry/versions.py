@@ -7,6 +7,7 @@ Source: sigs.k8s.io/structured-merge-diff merge/update.go, apimachinery managedf
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from kapi.errors import ConversionFailed
 from kapi.registry.alias import to_served, to_stored
@@ -26,6 +27,8 @@ from kcore.meta.typed import joined, stored_mismatches
 
 Compare = Callable[[Obj, Obj, Node], fields.Changes]
 """Finds what a write changes, from the old object, the new one, and their schema."""
+Run = Callable[..., Awaitable[Any]]
+"""Calls a function with some arguments as a step of the request; see `kapi.worker`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +43,7 @@ class Versions:
     """Converts an object or a part of one to another apiVersion."""
     compare: Compare
     """The comparison in the other versions."""
+    run: Run
 
     async def of_update(self, live: Obj, new: Obj, names: Iterable[str]) -> dict[str, fields.Changes]:
         """What an update changes in each of the named versions."""
@@ -66,8 +70,9 @@ class Versions:
         return {name: await self.convert(obj, name) for name in sorted(set(names) - {self.own})}
 
     async def _changes(self, before: dict[str, Obj], new: Obj) -> dict[str, fields.Changes]:
+        failure = 'failed to convert new object: '
         return {
-            name: self.compare(live, await self._in(name, new, 'failed to convert new object: '), self.schemas[name])
+            name: await self.run(self.compare, live, await self._in(name, new, failure), self.schemas[name])
             for name, live in before.items()
         }
 
@@ -76,10 +81,11 @@ class Versions:
         name = self._version_of(last)
         schema = self.schemas[name]
         whole = await self._in(name, merged, 'failed to convert merged object to last applied version: ')
-        kept = await self._with_owned(whole, remove_abandoned(whole, schema, last.fields, []), merge)
+        kept = await self._with_owned(whole, await self.run(remove_abandoned, whole, schema, last.fields, []), merge)
         failure = 'failed add back dangling items: failed to convert pruned object to last applied version: '
         kept = await self._in(name, kept, failure)
-        return await self._in(self.own, remove_abandoned(whole, schema, last.fields, [describe(kept, schema)]), '')
+        owned = await self.run(describe, kept, schema)
+        return await self._in(self.own, await self.run(remove_abandoned, whole, schema, last.fields, [owned]), '')
 
     async def _with_owned(self, whole: Obj, part: Obj, merge: fields.Merge) -> Obj:
         """Add to a `part` of the `whole` object what its managers own, one version after the other.
@@ -97,7 +103,7 @@ class Versions:
                 failure = 'failed add back owned items: failed to convert'
                 whole = await self._in(name, whole, f'{failure} merged object at version {name}: ')
                 part = await self._in(name, part, f'{failure} pruned object at version {name}: ')
-                part = remove_abandoned(whole, schema, describe(whole, schema), [describe(part, schema), *sets])
+                part = await self.run(_only_owned, whole, schema, part, sets)
         return part
 
     async def _in(self, name: str, obj: Obj, failure: str) -> Obj:
@@ -110,11 +116,22 @@ class Versions:
             raise ConversionFailed(f'{failure}{e}') from None
 
 
-async def convert_built_in(kinds: Mapping[str, Kind], schemas: Mapping[str, Node], obj: Obj, api_version: str) -> Obj:
+def _only_owned(whole: Obj, schema: Node, part: Obj, sets: list[Obj]) -> Any:
+    return remove_abandoned(whole, schema, describe(whole, schema), [describe(part, schema), *sets])
+
+
+async def convert_built_in(
+    run: Run, kinds: Mapping[str, Kind], schemas: Mapping[str, Node], obj: Obj, api_version: str
+) -> Obj:
     """Convert a built-in object. It passes through Go's types, which fill the gaps of a partial one with zeros."""
     source = obj['apiVersion']
-    typed = _as_decoded(obj, schemas[source])
-    return _as_decoded(to_served(kinds[api_version], to_stored(kinds[source], typed)), schemas[api_version])
+
+    def convert() -> Obj:
+        typed = _as_decoded(obj, schemas[source])
+        return _as_decoded(to_served(kinds[api_version], to_stored(kinds[source], typed)), schemas[api_version])
+
+    converted: Obj = await run(convert)
+    return converted
 
 
 def _as_decoded(obj: Obj, schema: Node) -> Obj:
@@ -124,7 +141,9 @@ def _as_decoded(obj: Obj, schema: Node) -> Obj:
     return copy
 
 
-async def convert_custom(definition: Definition, gates: Gates, hub: str, obj: Obj, api_version: str) -> Obj:
+async def convert_custom(
+    definition: Definition, gates: Gates, hub: str, obj: Obj, api_version: str, *, run: Run
+) -> Obj:
     """Convert a custom resource by way of the request's version `hub`. Raises ConversionFailed.
 
     The result is not pruned, so a field that its version lacks is an error.
@@ -136,7 +155,7 @@ async def convert_custom(definition: Definition, gates: Gates, hub: str, obj: Ob
             obj = obj | {'apiVersion': name}
         elif obj['apiVersion'] != name:
             (obj,) = await definition.convert([obj], name)
-    check_types(obj, definition.schemas[api_version].node, gates)
+    await run(check_types, obj, definition.schemas[api_version].node, gates)
     return obj
 
 

@@ -18,6 +18,7 @@ from kapi.registry.options import WriteOptions
 from kapi.registry.strategy import FieldPath, Invalid
 from kapi.storage.codec import clone
 from kapi.storage.entries import CacheEntry
+from kapi.worker import Load
 from kcore.features.gates import Gates
 from kcore.meta.fields import OwnershipRules
 from kcore.meta.objects import Obj
@@ -153,6 +154,7 @@ class WriteContext:
     """The kind that the request's URL names, which may be an alias of the stored kind."""
     empties: Sequence[FieldPath] = ()
     """Where the request has an empty list or map in `Strategy.tells_empty` or `Strategy.refusable_empties`."""
+    load: Load = field(default_factory=Load)
     review: Callable[[Obj, Obj], Awaitable[None]] | None = None
     """The validating admission of an `admitted` update, if it needs the valid new object and the old one."""
     has_empty_metadata: bool = False

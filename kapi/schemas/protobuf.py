@@ -15,12 +15,17 @@ from typing import Any, NamedTuple
 
 import orjson
 
+from kapi.schemas import sizes
 from kapi.schemas.builtin import JSON_SCHEMA, Definitions, Message, builtin_definitions
+from kcore.effort import spend
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.times import format_micro, format_time
 from kcore.protobuf import BYTES, FIXED64, VARINT, ProtobufError, by_number, fields, read_field, read_varint
 
 MAGIC = b'k8s\x00'
+_LONG_BYTES = 4_096
+_DEEP_BYTES_MIN = sizes.DEPTH_MAX
+"""A shorter body cannot be over the limits of `sizes`."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
@@ -33,7 +38,7 @@ def decode(body: bytes, api_version: str = '', kind: str = '', gates: Gates = DE
 
     An object of an unknown type has no other field.
 
-    Raises ProtobufError.
+    Raises ProtobufError, TooDeep, TooManyValues.
     """
     if not body.startswith(MAGIC):
         wrong = f'provided data does not appear to be a protobuf message, expected prefix [{" ".join(map(str, MAGIC))}]'
@@ -52,6 +57,8 @@ def decode(body: bytes, api_version: str = '', kind: str = '', gates: Gates = DE
         raise MessageError('the body is nested too deeply') from None
     except ProtobufError as error:
         raise MessageError(str(error)) from None
+    if len(body) > _DEEP_BYTES_MIN:
+        sizes.check_values(sizes.shallow_json(obj), 'the body')
     return {'kind': kind, 'apiVersion': api_version, **obj}
 
 
@@ -102,6 +109,8 @@ def _message(known: Definitions, name: str, data: bytes, out: dict[str, Any] | N
     at = 0
     last = len(data) - 1
     raw: Any
+    if last > _LONG_BYTES:
+        spend(last // 4)  # each level of nesting holds a copy
     try:
         while at <= last:
             tag = data[at]
@@ -217,18 +226,18 @@ def _special(shape: str, data: bytes) -> Any:
         case 'T' | 'M':
             if not parts:
                 return None
-            return _time(shape, parts.get(1, 0), parts.get(2, 0))
+            return _time(shape, _number(parts.get(1, 0)), _number(parts.get(2, 0)))
         case 'Q':
             return _text(parts.get(1, b'0'))
         case 'I':
             if parts.get(1):
                 return _text(parts.get(3, b''))
-            number = parts.get(2, 0)
+            number = _number(parts.get(2, 0))
             return number - (1 << 64) if number >> 63 else number
         case 'L':
             return [_text(value) for number, _, value in fields(data) if number == 1]
     try:
-        return orjson.loads(parts.get(1) or b'null')
+        return orjson.loads(_as_bytes(parts.get(1) or b'null'))
     except orjson.JSONDecodeError as error:
         raise ProtobufError(f'raw JSON inside the body is broken: {error}') from None
 
@@ -246,6 +255,12 @@ def _time(shape: str, seconds: int, nanos: int) -> str:
 def _as_bytes(raw: Any) -> bytes:
     if not isinstance(raw, bytes):
         raise ProtobufError('a message is not encoded as one')
+    return raw
+
+
+def _number(raw: Any) -> int:
+    if not isinstance(raw, int):
+        raise ProtobufError('a number is not encoded as one')
     return raw
 
 

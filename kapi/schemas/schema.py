@@ -10,6 +10,7 @@ from typing import Any
 
 from kapi.schemas import goerrors
 from kapi.schemas.normal import normalise, normaliser_of
+from kapi.schemas.sizes import in_path
 from kcore.meta.schema import ANY, STRING_SCHEMA, Node
 
 STRICT_ERRORS_MAX = 100
@@ -178,7 +179,7 @@ def _pairs(value: dict[str, Any]) -> Iterator[tuple[str, Any, bool]]:
 
 
 def _join(at: str, key: str) -> str:
-    return f'{at}.{key}' if at else key
+    return f'{at}.{in_path(key)}' if at else in_path(key)
 
 
 def _prune(node: Node, value: Any) -> None:

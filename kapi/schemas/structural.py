@@ -15,9 +15,12 @@ from typing import Any
 
 import orjson
 
+from kapi.schemas import sizes
 from kapi.schemas.builtin import builtin_definitions
 from kapi.schemas.decode import KindMismatch, StrictError, Validation
 from kapi.schemas.schema import STRICT_ERRORS_MAX, ObjectWithPairs, Schema
+from kapi.schemas.sizes import in_path
+from kcore.effort import spend
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node, NodeType
@@ -32,6 +35,10 @@ LIST_TYPE = 'x-kubernetes-list-type'
 LIST_KEYS = 'x-kubernetes-list-map-keys'
 MAP_TYPE = 'x-kubernetes-map-type'
 TYPE_META = ('apiVersion', 'kind', 'metadata')
+DEFAULTS_BYTES_MAX = 3 * 1024 * 1024
+"""The most JSON that defaults may add to an object, which is as much as a request may bring."""
+_VALUE_EFFORT = 24
+"""What the steps of a write spend on an added value, in the unit of `kcore.effort`."""
 _NESTED = frozenset({dict, list, ObjectWithPairs})
 _SCALARS: dict[str, NodeType] = {'string': 'string', 'boolean': 'boolean', 'integer': 'int64', 'number': 'number'}
 
@@ -41,6 +48,36 @@ class WholeFloat(int):
 
     cel_type = 'int'
     """Its type in the expressions of admission, which have no schema."""
+
+
+class _Default:
+    """The default of a field, as JSON."""
+
+    __slots__ = ('text', 'values')
+
+    def __init__(self, value: Any) -> None:
+        text = orjson.dumps(value)
+        self.text = text.decode()  # orjson's bytes keep a larger buffer
+        self.values = sizes.values_in(text) if isinstance(value, dict | list) else 1
+
+
+class AddedDefaults:
+    """Counts what defaults add to one object. Each item of a list gets its own copy of them."""
+
+    __slots__ = ('_chars', '_values')
+
+    def __init__(self) -> None:
+        self._chars = self._values = 0
+
+    def copy_of(self, default: _Default) -> Any:
+        """Raises TooManyValues."""
+        self._values += default.values
+        self._chars += len(default.text)
+        if self._values > sizes.VALUES_MAX or self._chars > DEFAULTS_BYTES_MAX:
+            limits = f'{sizes.VALUES_MAX} values or {DEFAULTS_BYTES_MAX} bytes'
+            raise sizes.TooManyValues(f'the defaults of the schema add more than the limit of {limits} to the object')
+        spend(_VALUE_EFFORT * default.values)
+        return orjson.loads(default.text)
 
 
 class StructuralSchema:
@@ -82,7 +119,7 @@ class StructuralSchema:
 
         `strict_error` is what a strict parser found wrong before.
         Wrong types below `metadata` are refused here; elsewhere they are the validation's business, as upstream.
-        Raises KindMismatch, StrictError.
+        Raises KindMismatch, StrictError, TooManyValues.
         """
         strict = [strict_error] if strict_error else []
         try:
@@ -109,7 +146,7 @@ class StructuralSchema:
                 raise self._mismatch(why)
             if strict:
                 prune(self.meta, self._written.props, plain, root=True)
-            tidy(self.meta, self.props, plain)
+            tidy(self.meta, self.props, plain, AddedDefaults())
         except RecursionError:
             raise self._mismatch('json: exceeded max depth') from None
         return plain, strict if validation == 'Warn' else []
@@ -123,11 +160,12 @@ class StructuralSchema:
             return obj
         copied: Obj = orjson.loads(orjson.dumps(obj))
         self.prune(copied)
-        tidy(self.meta, self.props, copied, defaults=False)
+        tidy(self.meta, self.props, copied, None)
         return copied
 
     def default(self, obj: Obj) -> None:
-        self._shape.default(obj)
+        """Fill in the defaults, in place. Raises TooManyValues."""
+        self._shape.default(obj, AddedDefaults())
 
     def settled(self, obj: Obj) -> Obj:
         """A stored custom resource, pruned and with defaults. It is `obj` itself if nothing has to change."""
@@ -140,8 +178,11 @@ class StructuralSchema:
             return obj
         copied: Obj = orjson.loads(orjson.dumps(obj))
         self.prune(copied)
-        tidy(self.meta, self.props, copied)
-        self.default(copied)
+        try:
+            tidy(self.meta, self.props, copied, AddedDefaults())
+            self.default(copied)
+        except sizes.TooManyValues:  # the definition has got these defaults later
+            return self.pruned(obj)
         return obj if copied == obj else copied
 
     def _mismatch(self, why: str) -> KindMismatch:
@@ -159,7 +200,7 @@ class Shape:
         self._known = {*fields, *(TYPE_META if root or props.get(EMBEDDED_RESOURCE) else ())}
         self._is_embedded = bool(props.get(EMBEDDED_RESOURCE)) and not root
         self._open = 'additionalProperties' in props or bool(props.get(PRESERVE_UNKNOWN))
-        self._defaults = {k: orjson.dumps(p['default']) for k, p in fields.items() if p.get('default') is not None}
+        self._defaults = {k: _Default(p['default']) for k, p in fields.items() if p.get('default') is not None}
 
     @cached_property
     def has_defaults(self) -> bool:
@@ -208,22 +249,22 @@ class Shape:
                 return False
         return True
 
-    def default(self, value: Any) -> None:
+    def default(self, value: Any, added: AddedDefaults) -> None:
         """Fill in defaults, in place, outside in, so that a default object gets its own fields' defaults."""
         if not self.has_defaults:
             return
         if isinstance(value, dict):
-            for key, encoded in self._defaults.items():
+            for key, default in self._defaults.items():
                 if key not in value or (value[key] is None and not self._properties[key].get('nullable')):
-                    value[key] = orjson.loads(encoded)
+                    value[key] = added.copy_of(default)
             for key, item in value.items():
                 if type(item) in _NESTED:
                     below = self._fields.get(key) or self._values
                     if below:
-                        below.default(item)
+                        below.default(item, added)
         elif isinstance(value, list) and self._items is not None:
             for item in value:
-                self._items.default(item)
+                self._items.default(item, added)
 
 
 def _below(prefix: str, text: str) -> str:
@@ -284,7 +325,7 @@ def unknown_field_errors(
     if isinstance(value, dict):
         seen: set[str] = set()
         for key, item in value.pairs if isinstance(value, ObjectWithPairs) else value.items():
-            where = f'{at}.{key}' if at else key
+            where = f'{at}.{in_path(key)}' if at else in_path(key)
             if key in seen:
                 yield f'duplicate field "{where}"'
                 continue
@@ -334,7 +375,7 @@ def _malformed(meta: Schema, props: SchemaProps, value: Any, at: str) -> Iterato
     """What cannot be decoded in the apiVersion, kind and metadata of embedded objects."""
     if isinstance(value, dict):
         for key, item in value.items():
-            where = f'{at}.{key}' if at else key
+            where = f'{at}.{in_path(key)}' if at else in_path(key)
             if not (at and props.get(EMBEDDED_RESOURCE) and key in TYPE_META):
                 if isinstance(item, dict | list):
                     below = child_schema(props, key)
@@ -362,10 +403,10 @@ def _is_whole_float(value: Any) -> bool:
     return type(value) is float and value.is_integer() and abs(value) < 2**53
 
 
-def tidy(meta: Schema, props: SchemaProps, value: Any, *, root: bool = True, defaults: bool = True) -> None:
+def tidy(meta: Schema, props: SchemaProps, value: Any, added: AddedDefaults | None, *, root: bool = True) -> None:
     """Replace each disallowed null by its default or drop it, and turn the integer 1.0 into a WholeFloat, in place.
 
-    Without `defaults`, a null that has a default stays.
+    Without `added`, a null that has a default stays.
     """
     if isinstance(value, dict):
         has_metadata = 'metadata' in value and not (value['metadata'] is None and _drops_null(props, 'metadata'))
@@ -386,10 +427,10 @@ def tidy(meta: Schema, props: SchemaProps, value: Any, *, root: bool = True, def
         if _is_whole_float(value[key]) and (below.get('type') == 'integer' or below.get(INT_OR_STRING)):
             value[key] = WholeFloat(value[key])
         elif value[key] is not None:
-            tidy(meta, below, value[key], root=False, defaults=defaults)
+            tidy(meta, below, value[key], added, root=False)
         elif not below.get('nullable'):
             if below.get('default') is not None:
-                value[key] = orjson.loads(orjson.dumps(below['default'])) if defaults else None
+                value[key] = added and added.copy_of(_Default(below['default']))
             elif isinstance(value, dict):
                 del value[key]
 

@@ -7,18 +7,18 @@ from aiohttp import web
 
 from kapi.errors import BadRequest, TooLarge
 from kapi.flow.turns import PLACE_BYTES
-from kapi.schemas import decode
+from kapi.schemas import decode, sizes
 from kapi.schemas.schema import ObjectWithPairs
 from kapi.server import yamlbody
 from kapi.server.context import Context
-from kapi.server.negotiation import YAML
+from kapi.server.negotiation import JSON, YAML
 from kcore.meta.objects import Obj
 from kcore.network.served_request import HttpRequest, send_continue
 
 BODY_BYTES_MAX = 3 * 1024 * 1024
 """Upstream's limit on a resource request body; beyond it is 413."""
-YAML_BYTES_MAX = 64 * 1024
-"""The largest YAML body that is parsed on the event loop, which takes about ten milliseconds."""
+QUICK_BYTES_MAX = 16 * 1024
+"""The largest YAML or protobuf that is parsed on the event loop."""
 
 
 async def read_body(ctx: Context) -> bytes:
@@ -74,21 +74,23 @@ def _yaml(data: bytes) -> tuple[Any, str]:
     return found, '\n  '.join(('yaml: unmarshal errors:', *repeated)) if repeated else ''
 
 
-async def yaml_value(ctx: Context, data: bytes) -> tuple[Any, str]:
+def yaml_value(data: bytes) -> tuple[Any, str]:
     """Parse YAML as Go converts it to JSON: with sorted keys, and 1 for 1.0.
 
     Otherwise as `parse_yaml`. Raises NotYaml.
     """
+    plain = _plain_json(data)
+    value, strict_error = _yaml(data) if plain is None else (plain, '')
+    try:
+        return _loaded(orjson.dumps(value, option=orjson.OPT_SORT_KEYS)), strict_error
+    except TypeError as e:
+        raise yamlbody.NotYaml(str(e)) from None
 
-    def convert() -> tuple[Any, str]:
-        plain = _plain_json(data)
-        value, strict_error = _yaml(data) if plain is None else (plain, '')
-        try:
-            return orjson.loads(orjson.dumps(value, option=orjson.OPT_SORT_KEYS)), strict_error
-        except TypeError as e:
-            raise yamlbody.NotYaml(str(e)) from None
 
-    return await ctx.server.env.disk.offload(convert) if len(data) > YAML_BYTES_MAX else convert()
+def _loaded(text: bytes) -> Any:
+    """Parse the JSON that a YAML body has become. Raises TooManyValues."""
+    sizes.check_values(text, 'the body')
+    return orjson.loads(text)
 
 
 def parse_object(data: bytes, media: str) -> tuple[Obj, str]:
@@ -99,7 +101,7 @@ def parse_object(data: bytes, media: str) -> tuple[Obj, str]:
     value, strict_error = parse_yaml(data) if media == YAML else (parse_json(data), '')
     if media == YAML:
         try:
-            value = orjson.loads(orjson.dumps(value, option=orjson.OPT_NON_STR_KEYS))
+            value = _loaded(orjson.dumps(value, option=orjson.OPT_NON_STR_KEYS))
         except TypeError as e:
             raise BadRequest(f'error converting YAML to JSON: {e}') from None
     if not isinstance(value, dict):
@@ -114,6 +116,7 @@ def _plain_json(data: bytes) -> Obj | None:
     """
     if not data.startswith(b'{'):
         return None
+    sizes.check_values(data, 'the body')
     try:
         found = decode.parse_json(data)
     except decode.DecodeError:
@@ -122,10 +125,19 @@ def _plain_json(data: bytes) -> Obj | None:
 
 
 async def parsed(ctx: Context, data: bytes, media: str) -> tuple[Obj, str]:
-    """Run `parse_object`, in a thread if the body is large YAML."""
-    if media == YAML and len(data) > YAML_BYTES_MAX:
-        return await ctx.server.env.disk.offload(parse_object, data, media)
-    return parse_object(data, media)
+    """Run `parse_object` as a step of the request."""
+    note_size(ctx, data, media)
+    return await ctx.server.worker.run(ctx.load, parse_object, data, media)
+
+
+def note_size(ctx: Context, data: bytes, media: str) -> None:
+    """Note whether a body makes its request heavy. JSON with too many values raises TooManyValues."""
+    if len(data) > sizes.HEAVY_VALUES:
+        if media == JSON:
+            ctx.load.is_heavy |= sizes.is_heavy(data)
+            sizes.check_values(data, 'the body')
+        else:
+            ctx.load.is_heavy |= len(data) > QUICK_BYTES_MAX or sizes.is_heavy(data)
 
 
 def _json_name(value: Any) -> str:

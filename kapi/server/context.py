@@ -19,6 +19,7 @@ from kapi.requestinfo import RequestInfo
 from kapi.server.negotiation import PLAIN, Form
 from kapi.server.services import Services
 from kapi.waits import Caller
+from kapi.worker import Load
 from kcore.meta.objects import Obj
 from kcore.network.served_request import HttpRequest
 
@@ -74,6 +75,7 @@ class Context:
 
     `WriteContext.empties` shares it, because a patch is decoded during the write.
     """
+    load: Load = field(default_factory=Load)
     reply: Reply | web.StreamResponse | None = None
     response_headers: dict[str, str] = field(default_factory=dict)
     annotations: dict[str, str] = field(default_factory=dict)
@@ -116,6 +118,7 @@ class Context:
             self.rules,
             asked=self.kind,
             empties=self.empties,
+            load=self.load,
         )
 
 

@@ -1,5 +1,7 @@
 """From a request body to an object of the kind that the URL names, with the strictness that was asked for."""
 
+from functools import partial
+
 from kapi.errors import BadRequest, UndecodableObject, UnsupportedMediaType
 from kapi.registry.kind import Kind
 from kapi.registry.normal import empty_value_paths
@@ -8,7 +10,7 @@ from kapi.schemas import protobuf
 from kapi.schemas.builtin import builtin_definitions
 from kapi.schemas.decode import DecodeError, as_object, parse_json
 from kapi.server import audit
-from kapi.server.bodies import read_body, yaml_value
+from kapi.server.bodies import note_size, read_body, yaml_value
 from kapi.server.context import Context
 from kapi.server.negotiation import JSON, YAML, body_media
 from kapi.server.yamlbody import NotYaml
@@ -30,8 +32,13 @@ async def read_object(
     """
     media = body_media(ctx.raw.headers.get('Content-Type', ''))
     data = await read_body(ctx)
-    target = what or kind
-    obj, strict_error = await _parsed(ctx, target.resource, data, media)
+    note_size(ctx, data, media)
+    decode = partial(_decoded, validation=options.field_validation, alike=alike)
+    return await ctx.server.worker.run(ctx.load, decode, ctx, what or kind, data, media)
+
+
+def _decoded(ctx: Context, target: Kind, data: bytes, media: str, *, validation: FieldValidation, alike: str) -> Obj:
+    obj, strict_error = _parsed(ctx, target.resource, data, media)
     if not ctx.server.schemas.builtin(target.resource):
         _says_what_it_is(target, obj, data)
     if alike and obj.get('apiVersion') == alike:
@@ -39,19 +46,19 @@ async def read_object(
     if ctx.server.schemas.builtin(target.resource):
         _converts(target.resource, obj, ctx.server.gates)
     check_type(target, obj)
-    obj = conform(ctx, target, obj, options.field_validation, strict_error=strict_error)
+    obj = conform(ctx, target, obj, validation, strict_error=strict_error)
     audit.decoded(ctx, target, obj)
     return obj
 
 
-async def _parsed(ctx: Context, r: Resource, data: bytes, media: str) -> tuple[Obj, str]:
+def _parsed(ctx: Context, r: Resource, data: bytes, media: str) -> tuple[Obj, str]:
     """Parse a request body. Returns the object, and a strict YAML parser's error about repeated keys."""
     try:
         strict_error = ''
         if media == JSON:
             obj = parse_json(data)
         elif media == YAML:
-            value, strict_error = await yaml_value(ctx, data)
+            value, strict_error = yaml_value(data)
             obj = as_object(value)
         elif ctx.server.schemas.builtin(r):
             obj = protobuf.decode(data, r.api_version, r.kind, ctx.server.gates)

@@ -3,7 +3,7 @@
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import zip_longest
+from itertools import chain, zip_longest
 from typing import Any
 
 import orjson
@@ -18,15 +18,26 @@ from kapi.registry.options import text
 from kapi.schemas import protoencode
 from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML
-from kapi.server.respond import PRETTY_BYTES_MAX, dump, protobuf_message, protobuf_view, shown, wants_indentation
+from kapi.server.respond import (
+    LONG_BYTES,
+    PRETTY_BYTES_MAX,
+    dump,
+    prepare_protobuf,
+    protobuf_message,
+    protobuf_view,
+    shown,
+    wants_indentation,
+)
+from kapi.storage.codec import encode_wrapper
 from kapi.storage.entries import CacheEntry
 from kapi.storage.scans import ENTRY_ROWS, cost_of, map_entries
+from kcore import goyaml
 from kcore.meta.objects import Obj
 from kcore.pacing import Pacer
 
 SLICE_ROWS = 200
 """The cost of the rendering that one place in the event loop's budget allows, in the unit of `kcore.steps`."""
-ENCODING_FACTORS = {PROTOBUF: 2, YAML: 32}
+ENCODING_FACTORS = {PROTOBUF: 2, YAML: 8}
 """How many times dearer than decoding an object it is to encode it in these media types."""
 CHUNK_BYTES = 128 * 1024
 """About this much of a long list is joined and sent in one event-loop iteration."""
@@ -61,6 +72,8 @@ async def list_reply(ctx: Context, kind: Kind, listed: ListResult) -> Reply:
         if ctx.audit.response_body:
             ctx.audit_reply = await list_reply(replace(ctx, form=replace(ctx.form, media=JSON)), kind, listed)
         name = protobuf_view(ctx.form)
+        for entry in [entry for entry in entries if entry.size > LONG_BYTES]:
+            await prepare_protobuf(ctx, kind, entry)
         known = [entry.rendered(name) for entry in entries]
         messages = await _encoded(ctx, entries, lambda entry: protobuf_message(kind, entry, ctx.form), known)
         return _protobuf_reply(ctx, kind, messages, meta)
@@ -107,7 +120,7 @@ def _empty_list(kind: Kind, meta: Obj) -> Obj:
 
 
 def _whole_bytes_max(ctx: Context) -> int:
-    return PRETTY_BYTES_MAX if wants_indentation(ctx) else CHUNK_BYTES
+    return PRETTY_BYTES_MAX if ctx.form.media == JSON and wants_indentation(ctx) else CHUNK_BYTES
 
 
 async def _chunks(head: bytes, items: list[bytes], comma: bytes, tail: bytes, skip: int = 0) -> AsyncIterator[bytes]:
@@ -214,43 +227,49 @@ def _layout(ctx: Context, kind: Kind, meta: Obj) -> tuple[Obj, Callable[[Obj], O
     raise NotAcceptable(f'you requested {PARTIAL}, but the requested object is a list ({kind.list_kind})')
 
 
-def _fragments(ctx: Context, empty: Obj, items: Iterable[Obj]) -> Iterator[bytes]:
-    """The text of a non-empty list response, in one fragment for each item and one for the end."""
+def _fragments(ctx: Context, empty: Obj, items: Iterable[Obj]) -> Iterator[Iterable[bytes]]:
+    """The text of a non-empty list response, in one fragment for each item and one for the end. Each has pieces."""
     form = ctx.form
-    gates = ctx.server.gates
     if form.media == YAML:
         field = next(reversed(empty)).encode()
-        before, _, after = dump(empty, form, gates).partition(field + b': []\n')
+        before, _, after = dump(empty, form, ctx.server.gates).partition(field + b': []\n')
         before += field + b':\n'
         for item in items:
-            yield before + b'- ' + dump(item, form, gates).rstrip(b'\n').replace(b'\n', b'\n  ') + b'\n'
+            yield chain((before,), map(str.encode, goyaml.dump_in_pieces([item])))
             before = b''
-        yield after
+        yield (after,)
         return
     before = orjson.dumps(empty)[:-2]
     for item in items:
-        yield before + orjson.dumps(item)
+        yield before, encode_wrapper(item)
         before = b','
-    yield b']}'
+    yield (b']}',)
 
 
 class _Rendering:
     """Collects the fragments of some items into chunks, and lets other requests run in between."""
 
-    def __init__(self, ctx: Context, fragments: Iterator[bytes], items: Iterable[CacheEntry | Obj]) -> None:
+    def __init__(self, ctx: Context, fragments: Iterator[Iterable[bytes]], items: Iterable[CacheEntry | Obj]) -> None:
         self._slices = Slices(ctx)
         self._fragments = zip_longest(fragments, items)
+        self._pieces: Iterator[bytes] = iter(())
+        """What is left of the current fragment."""
         self._buffer = bytearray()
         self.is_done = False
 
     async def fill(self, size: int) -> None:
-        for fragment, item in self._fragments:
-            self._buffer += fragment
+        while True:
+            for piece in self._pieces:
+                self._buffer += piece
+                if len(self._buffer) > size:
+                    return
+            fragment, item = next(self._fragments, (None, None))
+            if fragment is None:
+                self.is_done = True
+                return
+            self._pieces = iter(fragment)
             if item is not None:
                 await self._slices.spend(item)
-            if len(self._buffer) > size:
-                return
-        self.is_done = True
 
     def take(self) -> bytes:
         chunk = bytes(self._buffer)

@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import sys
 import zlib
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
 from http import HTTPStatus
 from typing import Any
 
@@ -18,11 +18,13 @@ from kapi.registry.alias import served_entry
 from kapi.registry.kind import Kind
 from kapi.registry.options import query_flag, text
 from kapi.schemas import protoencode
+from kapi.schemas.sizes import is_heavy
 from kapi.server import websockets
 from kapi.server.connection import Connection, WireResponse
 from kapi.server.context import Context, Parts, Reply
 from kapi.server.negotiation import JSON, PARTIAL, PARTIAL_LIST, PROTOBUF, YAML, Form, Protobuf, error_form, negotiate
 from kapi.storage.base import FutureRevision
+from kapi.storage.codec import encode_wrapper
 from kapi.storage.entries import CacheEntry
 from kcore import goyaml
 from kcore.features.gates import Gates
@@ -37,6 +39,8 @@ PRETTY_BYTES_MAX = 1024 * 1024
 GZIP_BYTES_MIN = 128 * 1024
 """Smaller bodies are not worth compressing (upstream's figure)."""
 GZIP_LEVEL = 1
+LONG_BYTES = 128 * 1024
+"""Other requests go on while a larger object is written as YAML or protobuf."""
 WARNINGS_CHARS_MAX = 4_096
 """The length limit of all warnings of a response together (upstream's figure)."""
 WARNING_CHARS_MAX = 256
@@ -87,7 +91,7 @@ def narrow_form(ctx: Context, kind: Kind) -> None:
 
 def dump(obj: Any, form: Form, gates: Gates) -> bytes:
     if form.media == JSON:
-        return orjson.dumps(obj)
+        return encode_wrapper(obj)
     return goyaml.dump(obj).encode() if form.media == YAML else protoencode.encode(obj, gates)
 
 
@@ -138,9 +142,36 @@ def entry_reply(ctx: Context, kind: Kind, entry: CacheEntry, status: int = 200) 
     entry = served_entry(kind, entry)
     if form.media == JSON and not form.transform:
         return Reply(_served(kind, entry), status, rv=entry.rv)
+    is_long = entry.size > LONG_BYTES and form.transform != PARTIAL_LIST
+    if is_long and form.media == YAML:
+        return Reply(Parts(None, _yaml(in_form(ctx, kind, served_obj(kind, entry)))), status, form.content_type)
+    if is_long and form.media == PROTOBUF and entry.rendered(protobuf_view(form)) is None:
+        return Reply(Parts(None, _protobuf(ctx, kind, entry)), status, PROTOBUF, rv=entry.rv)
     if form.media == PROTOBUF and form.transform != PARTIAL_LIST:
         return Reply(protobuf_body(kind, entry, form), status, PROTOBUF, rv=entry.rv)
     return obj_reply(ctx, kind, served_obj(kind, entry), status)
+
+
+async def _yaml(obj: Obj) -> AsyncIterator[bytes]:
+    for piece in goyaml.dump_in_pieces(obj):
+        if piece:
+            yield piece.encode()
+        await asyncio.sleep(0)
+
+
+async def _protobuf(ctx: Context, kind: Kind, entry: CacheEntry) -> AsyncIterator[bytes]:
+    await prepare_protobuf(ctx, kind, entry)
+    yield protobuf_body(kind, entry, ctx.form)
+
+
+async def prepare_protobuf(ctx: Context, kind: Kind, entry: CacheEntry) -> None:
+    """Encode a large entry off the event loop, so that `protobuf_message` finds it in the cache."""
+    name = protobuf_view(ctx.form)
+    if entry.size > LONG_BYTES and entry.rendered(name) is None:
+        ctx.load.is_heavy = is_heavy(entry.value)
+        obj = shown(kind, served_obj(kind, entry), ctx.form)
+        message = await ctx.server.worker.run(ctx.load, protoencode.message, obj, kind.strategy.gates)
+        entry.view(name, lambda _: message)
 
 
 def _served(kind: Kind, entry: CacheEntry) -> bytes:
@@ -324,7 +355,10 @@ def wants_indentation(ctx: Context) -> bool:
 
 
 def _indented(body: bytes) -> bytes:
-    return orjson.dumps(orjson.loads(body), option=orjson.OPT_INDENT_2) + b'\n'
+    try:
+        return orjson.dumps(orjson.loads(body), option=orjson.OPT_INDENT_2) + b'\n'
+    except orjson.JSONEncodeError:  # see `encode_wrapper`
+        return body
 
 
 def _gzip(body: bytes) -> bytes:

@@ -61,11 +61,13 @@ from kapi.server.services import Services
 from kapi.server.workloads import WorkloadConnections
 from kapi.storage.base import Storage, StorageError
 from kapi.storage.cache import Cache
+from kapi.storage.compression import CompressedStorage
 from kapi.storage.delayed import DelayedCopy
 from kapi.ui import files as ui
 from kapi.usage.figures import NodeUsageCache
 from kapi.usage.trends import UsageTrends
 from kapi.waits import Places
+from kapi.worker import Worker
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import outer_collection
 from kcore.contracts.pace import KUBERNETES_PACE, MUTATED_KIND, PARAM_KIND, POLICY, WEBHOOK, Delay
@@ -90,6 +92,7 @@ class ApiServer(Services):
         self.config = config
         self.gaps = GapRecorder(env, config.gap_dir, collection=outer_collection())
         self.env = env
+        self.worker = Worker(env.disk)
         self.started = env.clock.wall()
         self.choice = choice or ReleaseChoice.of(record.requested_by(config))
         self.follows_record = choice is not None
@@ -98,7 +101,7 @@ class ApiServer(Services):
         self.metrics = Metrics(gates)
         self._built_in = [kind.under(gates) for kind in (*kinds.KINDS, *kinds.GOVERNING)]
         self.storage = storage
-        self.cache = Cache(OlderKubernetesObjects(storage, self._built_in, gates), env, config.watch_history_mib << 20)
+        self.cache = Cache(self._readable(storage), env, config.watch_history_mib << 20)
         self.history = History(config, env, self.cache, storage)
         self.catalog = Catalog(apis.served_kinds(self.choice), gates)
         self.schemas = Schemas(gates)
@@ -124,10 +127,16 @@ class ApiServer(Services):
         routes = self._paced(SERVICE_LOOKUP_PREFIXES, WEBHOOK, ticks=False)
         transport = partial(BackendTransport, routes, env, pods, pods.private, proxies=proxies)
         self.transport = transport(config.proxy_client_pair)
-        self.webhooks = WebhookClient(transport(detours=self.transport.detours))
+        self.webhooks = WebhookClient(transport(detours=self.transport.detours), self.worker)
         self.admission = self._admission_chain()
         self.registry = Registry(
-            self.cache, env, self.admission, self.schemas.node, self.catalog, conform=self.schemas.conform
+            self.cache,
+            env,
+            self.admission,
+            self.schemas.node,
+            self.catalog,
+            conform=self.schemas.conform,
+            worker=self.worker,
         )
         self.own: OwnWrites = OwnWrites(self.registry, env.clock)
         ports = range(config.node_port_min, config.node_port_max + 1)
@@ -149,7 +158,9 @@ class ApiServer(Services):
         self.relay = CatchUpRelay(self.cache, env, config.advertise or config.listen)
         self.figures = NodeUsageCache(self.kubelets.summary, env.clock)
         self.trends = UsageTrends(self.figures, self.cache, env.clock)
-        self.custom = CrdRegistrar(self.cache, self.catalog, self.schemas, self.transport, env.new_uid, gaps=self.gaps)
+        self.custom = CrdRegistrar(
+            self.cache, self.catalog, self.schemas, self.transport, env.new_uid, gaps=self.gaps, worker=self.worker
+        )
         self.helm = HelmClients()
         self._addons = AddonInstaller(self.own.of_additions(), self.catalog, self.custom, config.chosen_addons)
         self.aggregator = Aggregator(self.cache, self.transport)
@@ -167,6 +178,9 @@ class ApiServer(Services):
         self._copies.append(DelayedCopy(self.cache, self.env.clock, prefixes, delay, ticks=ticks))
         return self._copies[-1]
 
+    def _readable(self, storage: Storage) -> Storage:
+        return OlderKubernetesObjects(CompressedStorage(storage), self._built_in, self.gates)
+
     def _admission_chain(self) -> AdmissionChain:
         """Load the admission settings and manifests, and build the chain. Raises BadSetting."""
         config = self.config
@@ -176,6 +190,7 @@ class ApiServer(Services):
         needs = plugins.Needs(
             cache=self.cache,
             env=self.env,
+            worker=self.worker,
             authz=self.authz,
             rbac=self.rbac,
             tokens=self.tokens,
@@ -205,7 +220,7 @@ class ApiServer(Services):
     async def migrate(self) -> None:
         """Convert what other releases of Kubeling have stored, before the cache is loaded. Raises StorageError."""
         current, self.cache.listable_from = await migrated(self.storage, self._built_in, self.config)
-        self.cache.storage = OlderKubernetesObjects(current, self._built_in, self.gates)
+        self.cache.storage = self._readable(current)
 
     async def bootstrap(self, *, written: bool = False) -> None:
         """Write the default objects, unless they are known to be written. Raises StorageUnavailable."""

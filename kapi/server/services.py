@@ -37,6 +37,7 @@ from kapi.storage.cache import Cache
 from kapi.usage.figures import NodeUsageCache
 from kapi.usage.trends import UsageTrends
 from kapi.waits import Places
+from kapi.worker import Worker
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.env import Env
 from kcore.features.choice import ReleaseChoice
@@ -55,6 +56,7 @@ class Services:
 
     config: ApiConfig
     env: Env
+    worker: Worker
     gaps: GapRecorder
 
     # the release

@@ -15,6 +15,7 @@ from kapi.server.context import Context
 from kapi.server.lists import CHUNK_BYTES
 from kapi.server.negotiation import PARTIAL, PROTOBUF, Form
 from kapi.server.respond import dump, protobuf_body, shown
+from kapi.storage.codec import encode_wrapper
 from kapi.storage.entries import CacheEntry, EntryRenderer, encode_watch_event
 from kapi.storage.watchers import Deliveries, Delivery
 from kcore.meta.objects import Obj
@@ -93,7 +94,7 @@ def view_of(ctx: Context, kind: Kind) -> View:
             meta = {'resourceVersion': str(entry.rv)}
             obj = served_entry(kind, entry).glance()
             whole = table.build_table(kind, [obj], now(), include=include, meta=meta, version=form.version)
-            return orjson.dumps(whole | WITHOUT_COLUMNS)
+            return encode_wrapper(whole | WITHOUT_COLUMNS)
 
         name = f'table/{kind.resource.api_version}/{kind.edition}/{form.version}/{include}'
         return replace(_once(name, rows), columns=table.definitions(kind))

@@ -4,10 +4,12 @@ from typing import Any
 
 import yaml
 
+from kapi.schemas.schema import STRICT_ERRORS_MAX
+from kapi.schemas.sizes import BODY_VALUES_MAX
 from kcore import goyaml, yamltree
 
-NODES_MAX = 100_000
-"""The most values of a YAML document, with its aliases expanded. JSON has no such limit."""
+NODES_MAX = 2 * BODY_VALUES_MAX
+"""The most values and keys of a YAML document, with its aliases expanded."""
 
 
 class NotYaml(ValueError):
@@ -30,6 +32,7 @@ def read(data: bytes) -> tuple[Any, list[str]]:
     if document is None:
         return None, []
     repeated = [
-        f'line {yamltree.line_of(one.event)}: key "{one.key}" already set in map' for one in document.repetitions
+        f'line {yamltree.line_of(one.event)}: key "{one.key}" already set in map'
+        for one in document.repetitions[:STRICT_ERRORS_MAX]
     ]
     return document.value, repeated

@@ -6,7 +6,9 @@ occurrence is the object's own because the two values before it are names checke
 `kapi.migrations.forms` knows that a value needs no conversion.
 """
 
-from collections.abc import Iterator
+import json
+from collections.abc import Callable, Iterator
+from typing import Any
 
 import orjson
 
@@ -15,7 +17,7 @@ from kcore.meta.objects import Obj
 _METADATA = b'"metadata":{'
 
 
-def encode(obj: Obj) -> bytes:
+def encode(obj: Obj, dumps: Callable[[Obj], bytes] = orjson.dumps) -> bytes:
     """The stored form: no resourceVersion, no null fields of the metadata. `obj` is not changed."""
     metadata = obj['metadata'].copy()
     metadata.pop('resourceVersion', None)
@@ -24,8 +26,19 @@ def encode(obj: Obj) -> bytes:
         metadata = {k: v for k, v in metadata.items() if v is not None}
     ordered = {'kind': obj['kind'], 'apiVersion': obj['apiVersion'], 'metadata': None, **obj}
     ordered['metadata'] = metadata
-    value = orjson.dumps(ordered)
+    value = dumps(ordered)
     return with_go_escapes(value) if obj['kind'] == 'ControllerRevision' else value
+
+
+def encode_wrapper(wrapper: Any) -> bytes:
+    """The JSON of something that holds stored objects, such as a Table or a review.
+
+    An object of 0.8.0 may be nested as deeply as orjson writes, which leaves no level for the wrapper.
+    """
+    try:
+        return orjson.dumps(wrapper)
+    except orjson.JSONEncodeError:
+        return json.dumps(wrapper, ensure_ascii=False, separators=(',', ':')).encode()
 
 
 def with_go_escapes(value: bytes) -> bytes:

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from kcore import effort
 from kcore.caches import sized_cache
 from kcore.cel.library import implementation
 from kcore.cel.library.lists import sorted_by
@@ -32,6 +33,7 @@ CALL_COST_MAX = 1_000_000
 """The cost limit of one evaluation, in cel-go's units: 1 for an access or a simple call."""
 BUDGET = 10_000_000
 """The cost limit of all rules on one object, or of all expressions of one policy."""
+_EVALUATION_EFFORT = 8
 _ABSENT = object()
 
 
@@ -59,7 +61,8 @@ class Budget:
     def evaluate(self, source: str, names: Mapping[str, Any]) -> Any:
         """Evaluate an expression and charge its cost. Raises CompileError, EvalError, OverBudget."""
         allowed = min(self.left, CALL_COST_MAX)
-        frame = _Frame(dict(names), allowed, self)
+        afforded = effort.affordable(allowed)
+        frame = _Frame(dict(names), afforded, self)
         try:
             return _program(source)(frame)
         except RecursionError:
@@ -70,7 +73,9 @@ class Budget:
             why = 'validation failed due to running out of cost budget, no further validation rules will be run'
             raise OverBudget(f'{why} (the budget is {BUDGET})') from None
         finally:
-            self.left -= allowed - frame.left
+            self.left -= afforded - frame.left
+            # A call over the limit has not run. If the meter was the limit, this raises Exhausted instead.
+            effort.spend(_EVALUATION_EFFORT + afforded - max(frame.left, 0))
 
 
 @dataclass(slots=True)

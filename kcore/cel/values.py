@@ -5,6 +5,8 @@ from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
+from kcore.effort import spend
+
 INT_MIN = -(2**63)
 INT_MAX = 2**63 - 1
 UINT_MAX = 2**64 - 1
@@ -64,6 +66,8 @@ class OptionalValue:
     present: bool = True
 
 
+ITEM_EFFORT = 2
+"""What a walk over a value spends on each item, in the unit of `kcore.effort`."""
 OPTIONAL_NONE = OptionalValue(None, present=False)
 PROTOBUF_NAMES = {'timestamp': 'google.protobuf.Timestamp', 'duration': 'google.protobuf.Duration'}
 """The protobuf names of the types timestamp and duration."""
@@ -141,18 +145,27 @@ def type_name(python_type: Any) -> str:
 
 
 def equal(a: Any, b: Any) -> bool:
-    """CEL's equality: Python's `==`, except that a bool equals no number."""
-    if not a == b:  # noqa: SIM201 — Unordered defines only `==`
-        return False
-    if type(a) is type(b) is dict:
-        return all(equal(value, b[key]) for key, value in a.items())
-    if type(a) is type(b) is list:
-        return all(map(equal, a, b, strict=False))
-    return (type(a) is bool) == (type(b) is bool)
+    """CEL's equality: Python's `==`, except that a bool equals no number.
+
+    Its price in CEL counts only the outermost items, although a few calls can nest a list to any size.
+    """
+    kind = type(a)
+    if kind is type(b):
+        if kind is dict:
+            spend(ITEM_EFFORT * len(a))
+            return a.keys() == b.keys() and all(map(equal, a.values(), map(b.get, a), strict=False))
+        if kind is list:
+            spend(ITEM_EFFORT * len(a))
+            return len(a) == len(b) and all(map(equal, a, b, strict=False))
+        if kind is OptionalValue:
+            return a.present == b.present and equal(a.value, b.value)
+    return bool(a == b) and (kind is bool) == (type(b) is bool)
 
 
 def equality_key(value: Any) -> Hashable:
     """A key that is the same for equal values."""
+    if isinstance(value, list | dict):
+        spend(2 * ITEM_EFFORT * len(value))
     match value:
         case bool():
             return bool, value

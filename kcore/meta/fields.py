@@ -22,11 +22,13 @@ from kcore.meta.fieldsets import (
     Tree,
     changes,
     contains,
-    decode,
     describe,
+    intersection,
+    paths_of,
     reconciled,
     show,
     subtract,
+    union_of,
     within,
     without,
 )
@@ -38,6 +40,9 @@ from kcore.meta.times import format_time
 
 UPDATE_MANAGERS_MAX = 10
 """More managers of plain updates than this are merged into one, oldest first."""
+CONFLICTS_MAX = 1_000
+"""The most conflicts that an apply reports, or fewer if their paths are long."""
+_CONFLICT_CHARS_MAX = 1024 * 1024
 ANCIENT = 'ancient-changes'
 BEFORE_FIRST_APPLY = 'before-first-apply'
 KUBECTL = 'kubectl'
@@ -176,12 +181,13 @@ def _has_version(api_version: str, who: Manager, endpoint: OwnershipRules) -> bo
 def _own(owned: list[Owned], who: Manager) -> Owned:
     """The entry of an updater. A new one is added to `owned`."""
     same = [o for o in owned if o.manager.name == who.name and o.manager == who]
-    found = same[0] if same else Owned(who)
-    for other in same[1:]:  # a client may send such entries, and Kubernetes leaves them after a write to /scale
-        found.paths |= other.paths
-        owned.remove(other)
     if not same:
-        owned.append(found)
+        owned.append(Owned(who))
+        return owned[-1]
+    found = same[0]
+    if len(same) > 1:  # a client may send such entries, and Kubernetes leaves them after a write to /scale
+        found.fields = union_of(o.fields or None for o in same) or {}
+        owned[:] = [o for o in owned if o is found or o.manager != who]
     return found
 
 
@@ -253,15 +259,18 @@ def _cap(owned: list[Owned]) -> list[Owned]:
     updates = [o for o in owned if o.manager.operation == 'Update' and o.fields]
     surplus = len(updates) - UPDATE_MANAGERS_MAX
     buckets = {o.manager.api_version: o for o in updates if o.manager.name == ANCIENT}
+    merged: dict[Owned, list[Owned]] = {}
     for old in sorted(updates, key=lambda o: (o.time, o.manager.identity())):
         bucket = buckets.setdefault(old.manager.api_version, old)
         if bucket is not old and surplus > 0:
             bucket.manager = replace(old.manager, name=ANCIENT, subresource='')
             bucket.time = old.time
-            bucket.gain(old.fields)
-            owned.remove(old)
+            merged.setdefault(bucket, []).append(old)
             surplus -= 1
-    return owned
+    for bucket, others in merged.items():
+        bucket.gain(union_of(o.fields for o in others))
+    gone = {o for others in merged.values() for o in others}
+    return [o for o in owned if o not in gone]
 
 
 def differ_only_in_time(new: Obj, old: Obj) -> bool:
@@ -384,12 +393,14 @@ def _conflicts(losses: list[tuple[Owned, Tree, Tree]], live: Obj, schema: Node, 
 
     kubectl may take over what it applied client-side.
     """
-    found = [
-        FieldConflict(other.manager, other.time, path)
-        for other, changed, _ in losses
-        for path in decode(subtract(changed, subtract(changed, other.fields or None)))
-    ]
-    if found and who.name == KUBECTL:
-        allowed = lastapplied.untouched(live, schema)
-        found = [c for c in found if not contains(allowed, c.path)]
+    contested = [(o, paths) for o, changed, _ in losses if (paths := intersection(o.fields or None, changed))]
+    allowed = lastapplied.untouched(live, schema) if contested and who.name == KUBECTL else None
+    found: list[FieldConflict] = []
+    chars = 0
+    for other, path in ((other, path) for other, paths in contested for path in paths_of(paths)):
+        if not contains(allowed, path):
+            found.append(FieldConflict(other.manager, other.time, path))
+            chars += sum(map(len, path))
+            if len(found) >= CONFLICTS_MAX or chars >= _CONFLICT_CHARS_MAX:
+                break
     return sorted(found, key=lambda c: (c.owner.identity(), c.path[:-1], c.path[-1]))

@@ -5,7 +5,8 @@ keyed list, `v:"x"` a member of a set. Objects and lists that the schema calls a
 have list items that share a key. Source: sigs.k8s.io/structured-merge-diff fieldpath/, typed/{tofieldset,compare}.go.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import zip_longest
 from typing import Any
 
 import orjson
@@ -171,20 +172,34 @@ def union(tree: Tree, more: Tree) -> Tree:
     return _tree(tree | grown, member=member) if grown or member != was_member else tree
 
 
+def union_of(trees: Iterable[Tree]) -> Tree:
+    """The union of many sets. It joins them in pairs, because each union copies the branches that grow."""
+    level = [tree for tree in trees if tree is not None]
+    while len(level) > 1:
+        level = [union(*pair) or {} for pair in zip_longest(level[::2], level[1::2])]
+    return level[0] if level else None
+
+
 def subtract(tree: Tree, less: Tree) -> Tree:
     """The difference of two sets; `tree` itself if it loses nothing. Only the branches that both have are visited."""
     if not isinstance(less, dict) or not isinstance(tree, dict):
         return tree
     shrunk = {}
-    for element, taken in less.items():
-        if element in tree and element != _SELF:
+    for element in less if len(less) <= len(tree) else tree:
+        if element in tree and element in less and element != _SELF:
             own = tree[element]
+            taken = less[element]
             left = None if own == taken else subtract(own, taken)
             if left is not own:
                 shrunk[element] = left
     was_member = not tree or _SELF in tree
     member = was_member and bool(less) and _SELF not in less
     return _tree(tree | shrunk, member=member) if shrunk or member != was_member else tree
+
+
+def intersection(tree: Tree, other: Tree) -> Tree:
+    """The paths that both sets have. The work follows the size of `tree`."""
+    return subtract(tree, subtract(tree, other))
 
 
 def without(tree: Tree, branches: Tree) -> Tree:
@@ -304,19 +319,18 @@ def contains(fields: Any, path: Path) -> bool:
 
 def decode(fields: Any) -> set[Path]:
     """The set of paths in a FieldsV1; empty if the value is no FieldsV1."""
-    found: set[Path] = set()
-    _decode(fields, (), found)
-    return found
+    return set(paths_of(fields))
 
 
-def _decode(fields: Any, at: Path, found: set[Path]) -> None:
+def paths_of(fields: Any, at: Path = ()) -> Iterator[Path]:
+    """Yield the paths in a FieldsV1."""
     if not isinstance(fields, dict):
         return
     if at and (not fields or _SELF in fields):
-        found.add(at)
+        yield at
     for element, inner in fields.items():
         if element != _SELF:
-            _decode(inner, (*at, element), found)
+            yield from paths_of(inner, (*at, element))
 
 
 def is_set(fields: Any) -> bool:

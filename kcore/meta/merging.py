@@ -9,11 +9,13 @@ from typing import Any
 
 import orjson
 
-from kcore.meta.fieldsets import Path, element_of, encode, is_member, keyed, show
+from kcore.meta.fieldsets import Path, element_of, encode, is_member, keyed, show, union_of
 from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
 
 _GONE = object()
+_FEW_SETS = 16
+"""More sets than this are joined, so that each field is not looked up in all of them."""
 
 
 class FieldsError(ValueError):
@@ -69,6 +71,8 @@ def remove_abandoned(value: Any, node: Node, last: Obj, owned: list[Obj]) -> Any
 
     A declared field counts as owned with any path below it. A list item or a map key must be owned itself.
     """
+    if len(owned) > _FEW_SETS:
+        owned = [union_of(tree or None for tree in owned) or {}]
     if isinstance(value, dict) and not node.atomic:
         fields: Obj = {}
         for key, item in value.items():

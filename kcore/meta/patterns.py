@@ -10,9 +10,11 @@ from typing import Any
 import re2
 
 from kcore.caches import sized_cache
+from kcore.effort import spend
 
 PATTERNS_MAX = 512
 """How many compiled patterns are cached, each with up to 8 MiB of states."""
+_STEPS_PER_EFFORT = 128
 _GO_WORDS = {
     'bad repetition operator': 'invalid nested repetition operator',
     'invalid named capture group': 'invalid named capture',
@@ -35,11 +37,20 @@ def _compiled(pattern: str) -> Any:
     options = re2.Options()
     options.log_errors = False
     try:
-        return re2.compile(pattern.encode(), options)
+        compiled = re2.compile(pattern.encode(), options)
     except re2.error as e:
         code, _, rest = e.args[0].decode(errors='replace').partition(': ')
         shown = f': `{rest}`' if rest else ''
         raise BadPattern(f'error parsing regexp: {_GO_WORDS.get(code, code)}{shown}') from None
+    spend(len(pattern) + 2 * compiled.programsize)
+    return compiled
+
+
+def _charged(pattern: str, text: str) -> Any:
+    """The compiled pattern. In the worst case each of its instructions looks at each character of the text."""
+    compiled = _compiled(pattern)
+    spend(8 + compiled.programsize * len(text) // _STEPS_PER_EFFORT)
+    return compiled
 
 
 def check(pattern: str) -> None:
@@ -49,9 +60,9 @@ def check(pattern: str) -> None:
 
 def matches(pattern: str, text: str) -> bool:
     """Whether the pattern is found anywhere in the text. Raises BadPattern."""
-    return _compiled(pattern).search(text.encode()) is not None
+    return _charged(pattern, text).search(text.encode()) is not None
 
 
 def find_all(pattern: str, text: str) -> Iterator[str]:
     """What the pattern matches, from left to right. Raises BadPattern."""
-    return (found.group().decode() for found in _compiled(pattern).finditer(text.encode()))
+    return (found.group().decode() for found in _charged(pattern, text).finditer(text.encode()))

@@ -11,6 +11,10 @@ from kcore.meta.fieldsets import element_of, key_default, show
 from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
 
+MISFITS_MAX = 100
+"""The most errors that are reported of one object."""
+_SHOWN_CHARS_MAX = 512
+"""The length to which each step of a path is cut, because each error below repeats it."""
 _NUMERIC = frozenset(('int32', 'int64', 'number'))
 _TEXT = frozenset(('string', 'bytes'))
 _USUAL_TYPES = {'string': str, 'quantity': str, 'int32': int, 'int64': int, 'boolean': bool}
@@ -73,7 +77,9 @@ def _fields(value: dict[str, Any], node: Node, some_keys: bool, may_repeat: bool
         elif child.type != 'string' or type(item) is not str:
             below = _walk(item, child, some_keys, may_repeat)
             if below:
-                errors += [f'.{key}{error}' for error in below]
+                errors += [f'.{key[:_SHOWN_CHARS_MAX]}{error}' for error in below]
+        if errors and len(errors) >= MISFITS_MAX:
+            return errors[:MISFITS_MAX]
     return errors
 
 
@@ -82,6 +88,8 @@ def _items(value: list[Any], node: Node, some_keys: bool, may_repeat: bool) -> l
     errors = []
     seen: set[str] = set()
     for i, item in enumerate(value):
+        if errors and len(errors) >= MISFITS_MAX:
+            return errors[:MISFITS_MAX]
         element = ''
         if node.list_type != 'atomic':
             wrong = _unkeyed(item, node, some_keys)
@@ -96,7 +104,7 @@ def _items(value: list[Any], node: Node, some_keys: bool, may_repeat: bool) -> l
             seen.add(element)
         below = _walk(item, child, some_keys, may_repeat)
         if below:
-            where = show((element,)) if element else f'[{i}]'
+            where = show((element,))[:_SHOWN_CHARS_MAX] if element else f'[{i}]'
             errors += [where + error for error in below]
     return errors
 

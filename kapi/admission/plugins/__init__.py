@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 
+from kapi.admission.celauthz import Decisions
 from kapi.admission.chain import AdmissionChain, FindKind
 from kapi.admission.matching import Equivalents, Static, WriteMatcher
 from kapi.admission.plugins.always_pull_images import AlwaysPullImages
@@ -53,6 +54,7 @@ from kapi.registry.kind import Kind
 from kapi.registry.normal import SchemaConformer
 from kapi.storage.cache import Cache
 from kapi.storage.delayed import DelayedCopy
+from kapi.worker import Worker
 from kcore.contracts.pace import KUBERNETES_PACE, PaceName
 from kcore.env import Env
 from kcore.features.gates import Gates
@@ -66,6 +68,7 @@ class Needs:
 
     cache: Cache
     env: Env
+    worker: Worker
     authz: Authorizers
     rbac: Rbac
     tokens: TokenIssuer
@@ -94,6 +97,7 @@ def chain(needs: Needs, switches: PluginSwitches) -> AdmissionChain:
     cache = needs.cache
     authz = needs.authz
     selection = WriteMatcher(cache, needs.equivalents, needs.static, needs.policies)
+    decisions = partial(Decisions, authz, needs.worker)
     find_param = partial(find_param_kind, needs.find_kind, needs.definitions)
     return AdmissionChain(
         switches.chosen(
@@ -129,27 +133,29 @@ def chain(needs: Needs, switches: PluginSwitches) -> AdmissionChain:
                 NodeDeclaredFeatureValidator(cache, needs.gates),
                 PodResizeValidator(cache, needs.gates),
                 FaultRuleCheck(cache, needs.kinds),
-                RbacEscalation(authz, needs.rbac),
+                RbacEscalation(authz, needs.rbac, needs.worker),
                 InProcess.load(switches.modules),
                 MutatingPolicies(
                     cache,
                     find_param,
-                    authz,
+                    decisions,
                     conform=needs.conform,
                     node=needs.node,
                     selection=selection,
                     definitions=needs.mutable_definitions,
                 ),
-                MutatingWebhooks(cache, needs.env, needs.webhooks, authz, selection=selection, conform=needs.conform),
+                MutatingWebhooks(
+                    cache, needs.env, needs.webhooks, decisions, selection=selection, conform=needs.conform
+                ),
                 ValidatingPolicies(
                     cache,
                     find_param,
-                    authz,
+                    decisions,
                     selection=selection,
                     gates=needs.gates,
                     checking=TypeChecking(needs.find_resource, needs.node, needs.gates),
                 ),
-                ValidatingWebhooks(cache, needs.env, needs.webhooks, authz, selection=selection),
+                ValidatingWebhooks(cache, needs.env, needs.webhooks, decisions, selection=selection),
                 ResourceQuota(cache, needs.env, needs.gates, follows_status=needs.pace == KUBERNETES_PACE),
             ),
             needs.gates,

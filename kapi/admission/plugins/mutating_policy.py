@@ -15,7 +15,6 @@ from kapi.admission.matching import WriteMatcher
 from kapi.admission.mutation import adopt, begin, decoded, end
 from kapi.admission.policies import CRD_PREFIX, BoundPolicy, Policies, PolicyError, refusal
 from kapi.admission.versions import seen_as
-from kapi.authz.union import Authorizers
 from kapi.errors import ApiError, Denied, Unavailable
 from kapi.registry.normal import SchemaConformer
 from kapi.storage.cache import Cache
@@ -44,7 +43,7 @@ class MutatingPolicies(DynamicPlugin):
         self,
         cache: Cache,
         find: FindKind,
-        authz: Authorizers,
+        decisions: Callable[[Attributes], Decisions],
         *,
         conform: SchemaConformer,
         node: Callable[[Resource], Node],
@@ -52,7 +51,7 @@ class MutatingPolicies(DynamicPlugin):
         definitions: Cache | DelayedCopy,
     ) -> None:
         self._late_definitions = definitions if isinstance(definitions, DelayedCopy) else None
-        self._authz = authz
+        self._decisions = decisions
         self._policies = Policies(cache, find, self.name, selection)
         self.configuration = self._policies.configuration
         self._conform = conform
@@ -73,7 +72,7 @@ class MutatingPolicies(DynamicPlugin):
         if invocations:
             state = begin(a)
             state.enter(self.name, a.obj)
-            decisions = Decisions(self._authz, a)
+            decisions = self._decisions(a)
             applied = [await self._invoke(a, bound, params, decisions, failures) for bound, params in invocations]
             if any(applied):  # unlike a webhook, a policy runs again for its own patch, even one that changed nothing
                 state.note_change(self.name)
@@ -111,7 +110,7 @@ class MutatingPolicies(DynamicPlugin):
                 continue
             if obj != seen.obj:
                 state.note_change(self.name)
-            await adopt(a, seen, obj)
+            await adopt(a, seen, obj, decisions.worker)
             applied = True
         state.note_call(self.name, key, bound.rules)
         return applied

@@ -13,6 +13,7 @@ from kapi.authz.rbac import Rbac
 from kapi.authz.rules import ALL_PERMISSIONS, PolicyRule, rule_of, uncovered_rules
 from kapi.authz.union import AccessRequest, Authorizers, join_errors
 from kapi.errors import CAUSES_MAX, Forbidden, NotFound
+from kapi.worker import Worker
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, get_path
 
@@ -29,7 +30,8 @@ class RbacEscalation(Plugin):
     keeps_defaults = True
     mutates_last = True  # Upstream checks the final object, but before it is validated.
 
-    def __init__(self, authz: Authorizers, rbac: Rbac) -> None:
+    def __init__(self, authz: Authorizers, rbac: Rbac, worker: Worker) -> None:
+        self._worker = worker
         self._authz = authz
         self._rbac = rbac
 
@@ -48,7 +50,8 @@ class RbacEscalation(Plugin):
             # Labels and selectors too decide what a role gives, so an update is judged even if the rules stay.
             # Only the name in the URL counts, so `resourceNames` never lets a POST escalate.
             if not await self._may(a, 'escalate', r, a.name if a.named_in_url else ''):
-                self._check(a, [rule_of(rule) for rule in a.obj.get('rules') or ()])
+                given = a.obj.get('rules') or ()
+                await self._check(a, await self._worker.run(a.load, lambda: list(map(rule_of, given))))
                 self._check_aggregation(a)
         elif r.plural in BINDINGS:
             ref = a.obj.get('roleRef') or {}
@@ -58,7 +61,7 @@ class RbacEscalation(Plugin):
                 rules = self._rbac.role_rules(ref, a.namespace)
                 if rules is None:
                     raise NotFound.of(r, name)  # it could be created later, with any rules
-                self._check(a, rules)
+                await self._check(a, rules)
 
     async def _may(self, a: Attributes, verb: str, on: Resource, name: str) -> bool:
         question = AccessRequest(a.user, verb, on.group, '*', on.plural, '', a.namespace, name)
@@ -71,9 +74,9 @@ class RbacEscalation(Plugin):
             why = 'must have cluster-admin privileges to use the aggregationRule'
             raise Forbidden.on(a.kind.resource, a.name, why)
 
-    def _check(self, a: Attributes, wanted: list[PolicyRule]) -> None:
+    async def _check(self, a: Attributes, wanted: list[PolicyRule]) -> None:
         held = self._rbac.list_rules(a.user, a.namespace)
-        missing = list(islice(uncovered_rules(wanted, held.rules), CAUSES_MAX))
+        missing = await self._worker.run(a.load, lambda: list(islice(uncovered_rules(wanted, held.rules), CAUSES_MAX)))
         if not missing:
             return
         groups = ' '.join(f'"{g}"' for g in a.user.groups)

@@ -3,7 +3,7 @@
 Source: apiserver pkg/admission/plugin/policy/validating.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 
@@ -16,7 +16,6 @@ from kapi.admission.matching import CONFIGURATION_GROUP, WriteMatcher
 from kapi.admission.policies import BoundPolicy, Policies, PolicyError, refusal
 from kapi.admission.typechecking import TypeChecking
 from kapi.admission.versions import seen_as
-from kapi.authz.union import Authorizers
 from kapi.errors import ApiError, InvalidObject, TooLarge
 from kapi.storage.cache import Cache
 from kapi.storage.codec import with_go_escapes
@@ -51,7 +50,7 @@ class ValidatingPolicies(DynamicPlugin):
         self,
         cache: Cache,
         find: FindKind,
-        authz: Authorizers,
+        decisions: Callable[[Attributes], Decisions],
         *,
         checking: TypeChecking,
         selection: WriteMatcher,
@@ -59,7 +58,7 @@ class ValidatingPolicies(DynamicPlugin):
     ) -> None:
         self._failures_max = FAILURES_MAX if gates.is_enabled(ungated.AUDIT_LISTS_ALL_FAILURES) else 1
         self._checking = checking
-        self._authz = authz
+        self._decisions = decisions
         self._policies = Policies(cache, find, self.name, selection)
         self.configuration = self._policies.configuration
 
@@ -83,7 +82,7 @@ class ValidatingPolicies(DynamicPlugin):
             new['typeChecking'] = self._checking.status(a.obj)
 
     async def validate(self, a: Attributes) -> None:
-        decisions = Decisions(self._authz, a)
+        decisions = self._decisions(a)
         denials: list[Broken] = []
         notes: Notes = {}
         for bound in await self._policies.bound(a):

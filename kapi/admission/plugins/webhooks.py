@@ -6,8 +6,9 @@ Source: apiserver pkg/admission/plugin/webhook/{mutating,validating}/dispatcher.
 """
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 
 import orjson
 import structlog
@@ -21,10 +22,10 @@ from kapi.admission.versions import seen_as
 from kapi.admission.webhooks.client import WebhookClient
 from kapi.admission.webhooks.review import CallFailed, Response, denial, operations_of
 from kapi.audit.audit import PATCH_ANNOTATION
-from kapi.authz.union import Authorizers
 from kapi.errors import Forbidden, InternalError
 from kapi.registry.kind import Kind
 from kapi.registry.normal import SchemaConformer
+from kapi.schemas.sizes import is_heavy
 from kapi.storage.cache import Cache
 from kapi.storage.codec import with_go_escapes
 from kcore.env import Env
@@ -65,7 +66,7 @@ class _Webhooks(DynamicPlugin):
         cache: Cache,
         env: Env,
         client: WebhookClient,
-        authz: Authorizers,
+        decisions: Callable[[Attributes], Decisions],
         *,
         selection: WriteMatcher,
     ) -> None:
@@ -74,7 +75,7 @@ class _Webhooks(DynamicPlugin):
         self._stored = cache.resource(f'/registry/{CONFIGURATION_GROUP}/{self.configured_by.lower()}s/')
         self.configuration = None if self.configured_by in selection.static else self._stored
         self._selection = selection
-        self._authz = authz
+        self._decisions = decisions
 
     def hooks(self, a: Attributes) -> Iterator[Hook]:
         """The webhooks from files and then those of the API, unless the write is exempt from them."""
@@ -118,7 +119,7 @@ class _Webhooks(DynamicPlugin):
     async def call(self, hook: Hook, a: Attributes, *, mutating: bool) -> Response:
         """Call a webhook, and return its response if it allows the write. Raises CallFailed, Denied."""
         request = {'uid': self._env.new_uid(), **cel_request(a), 'object': a.obj, 'oldObject': a.old}
-        response = await self._client.call(hook.spec, request, mutating=mutating)
+        response = await self._client.call(hook.spec, request, a.load, mutating=mutating)
         for text in response.warnings:
             a.warn(text)
         for key, value in response.audit_annotations.items():
@@ -145,18 +146,18 @@ class MutatingWebhooks(_Webhooks):
         cache: Cache,
         env: Env,
         client: WebhookClient,
-        authz: Authorizers,
+        decisions: Callable[[Attributes], Decisions],
         *,
         selection: WriteMatcher,
         conform: SchemaConformer,
     ) -> None:
-        super().__init__(cache, env, client, authz, selection=selection)
+        super().__init__(cache, env, client, decisions, selection=selection)
         self._conform = conform
 
     async def mutate(self, a: Attributes) -> None:
         if a.reinvocation is not None:
             a.reinvocation.enter(self.name, a.obj)
-        decisions = Decisions(self._authz, a)
+        decisions = self._decisions(a)
         for index, hook in enumerate(self.hooks(a)):
             wanted = await self.wanted(hook, a)
             if wanted is None:
@@ -180,13 +181,15 @@ class MutatingWebhooks(_Webhooks):
         about = {'configuration': hook.configuration, 'webhook': hook.name}
         try:
             response = await self.call(hook, seen, mutating=True)
-            operations = _operations(hook, seen, response)
+            a.load.is_heavy |= is_heavy(response.patch)
+            run = partial(self._client.worker.run, a.load)
+            operations = await run(_operations, hook, seen, response)
             if operations:
-                obj = mutation.decoded(seen, _patched(seen.obj or {}, operations), self._conform)
+                obj = await run(lambda: mutation.decoded(seen, _patched(seen.obj or {}, operations), self._conform))
                 changed = mutation.is_changed(a, seen, obj)
                 patch = {**about, 'patch': [dict(sorted(o.items())) for o in operations], 'patchType': 'JSONPatch'}
                 a.annotate(f'{PATCH_ANNOTATION}{place}', with_go_escapes(orjson.dumps(patch)).decode())
-                await mutation.adopt(a, seen, obj)
+                await mutation.adopt(a, seen, obj, self._client.worker)
         except CallFailed as e:
             self.fail_open(hook, a, place, e)
         finally:
@@ -225,7 +228,7 @@ class ValidatingWebhooks(_Webhooks):
     kind = 'validating'
 
     async def validate(self, a: Attributes) -> None:
-        decisions = Decisions(self._authz, a)
+        decisions = self._decisions(a)
         matching = []
         for hook in self.hooks(a):
             wanted = await self.wanted(hook, a)

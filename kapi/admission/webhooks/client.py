@@ -3,28 +3,33 @@
 A Service is reached at one of its ready endpoints; the certificate must still be for `<service>.<namespace>.svc`.
 """
 
+from functools import partial
+
 from kapi.admission.webhooks.review import KIND, CallFailed, Response, verified
 from kapi.backends import Backend, BackendTransport
+from kapi.schemas.sizes import is_heavy
 from kapi.webhook_call import NoResponse, post_review
+from kapi.worker import Load, Worker
 from kcore.meta.objects import Obj
 
 TIMEOUT_S = 10
 VERSIONS = ('v1', 'v1beta1')
 """The supported versions of AdmissionReview. A webhook gets the first one of its list that is supported."""
 ANSWER_BYTES_MAX = 3 * 1024 * 1024
-"""The size limit of a webhook's response. A longer one counts as a failure of the webhook."""
+"""How much longer than the review a webhook's response may be. A longer one counts as a failure of the webhook."""
 _HEADERS = {'User-Agent': 'kube-apiserver-admission'}
 
 
 class WebhookClient:
-    def __init__(self, transport: BackendTransport) -> None:
+    def __init__(self, transport: BackendTransport, worker: Worker) -> None:
+        self.worker = worker
         self._transport = transport
 
     async def close(self) -> None:
         await self._transport.close()
 
-    async def call(self, hook: Obj, request: Obj, *, mutating: bool) -> Response:
-        """Call a webhook, and return its verified response. Raises CallFailed."""
+    async def call(self, hook: Obj, request: Obj, load: Load, *, mutating: bool) -> Response:
+        """Call a webhook for the request with this load, and return its verified response. Raises CallFailed."""
         config = hook.get('clientConfig') or {}
         timeout_s = hook.get('timeoutSeconds') or TIMEOUT_S
         version = next((v for v in hook.get('admissionReviewVersions') or () if v in VERSIONS), 'v1')
@@ -37,4 +42,5 @@ class WebhookClient:
             )
         except NoResponse as e:
             raise CallFailed(f'failed to call webhook: {e}') from None
-        return verified(body, api_version, request['uid'], mutating=mutating)
+        load.is_heavy |= is_heavy(body)
+        return await self.worker.run(load, partial(verified, mutating=mutating), body, api_version, request['uid'])

@@ -4,11 +4,12 @@ Source: apiserver pkg/admission/plugin/webhook/{request/admissionreview,errors/s
 """
 
 from dataclasses import asdict, dataclass, field
+from itertools import islice
 from typing import Any
 
 import orjson
 
-from kapi.errors import Denied
+from kapi.errors import CAUSES_MAX, Denied
 from kapi.registry.options import cannot_unmarshal
 from kapi.schemas import gojson
 from kapi.webhook_call import StatusDetails, WebhookStatus
@@ -45,7 +46,10 @@ class _Review:
 
 
 def verified(body: bytes, api_version: str, uid: str, *, mutating: bool) -> Response:
-    """The response to the review with this apiVersion and uid. Raises CallFailed."""
+    """The response to the review with this apiVersion and uid. Raises CallFailed.
+
+    It keeps CAUSES_MAX each of its warnings, audit annotations and causes.
+    """
     try:
         review = gostruct.read_json(_Review, body)
     except gostruct.Mismatch as e:
@@ -55,6 +59,10 @@ def verified(body: bytes, api_version: str, uid: str, *, mutating: bool) -> Resp
     response = review.response
     if response is None:
         raise CallFailed('received invalid webhook response: webhook response was absent')
+    response.warnings = response.warnings[:CAUSES_MAX]
+    response.audit_annotations = dict(islice(response.audit_annotations.items(), CAUSES_MAX))
+    if response.status and response.status.details:
+        response.status.details.causes = response.status.details.causes[:CAUSES_MAX]
     if api_version != V1:  # v1beta1 need not echo the uid or the type, and has no other rules
         response.patch_type = 'JSONPatch'
         return response

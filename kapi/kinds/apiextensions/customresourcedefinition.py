@@ -171,11 +171,13 @@ def _stored(new: Obj) -> Iterator[Invalid]:
     if not stored:
         yield invalid('status.storedVersions', [], 'must have at least one stored version')
         return
+    names_stored = set(stored)
     for version in versions:
-        if version.get('storage') and version.get('name') not in stored:
+        if version.get('storage') and version.get('name') not in names_stored:
             yield invalid('status.storedVersions', stored, f'must have the storage version {version.get("name")}')
+    defined = {version.get('name') for version in versions}
     for i, name in enumerate(stored):
-        if all(version.get('name') != name for version in versions):
+        if name not in defined:
             why = (
                 f'missing from spec.versions; {name} was previously a storage version, and must remain in '
                 f'spec.versions until a storage migration ensures no data remains persisted in {name} and removes '

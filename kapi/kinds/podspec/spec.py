@@ -38,10 +38,11 @@ def check_template_metadata(template: Field) -> None:
 
 
 def check_pod_spec(spec: Field) -> None:
+    if spec:
+        check_sizes(spec)
     check_containers(spec, check_volumes(spec['volumes']))
     if not spec:
         return
-    check_sizes(spec)
     check_pod_security(spec)
     for key in spec.value:
         if key in _CHECKS:

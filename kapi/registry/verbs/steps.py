@@ -1,12 +1,11 @@
 """What the registry's verbs share: the parts of the server that a write needs, and the steps that several take."""
 
-import asyncio
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable
 
 import orjson
 
 from kapi.admission.chain import AdmissionChain, Attributes, Operation
-from kapi.errors import InvalidObject
+from kapi.errors import InvalidObject, first_causes
 from kapi.registry import metadata
 from kapi.registry.catalog import Catalog, key_prefix
 from kapi.registry.kind import Kind
@@ -20,6 +19,7 @@ from kapi.storage.base import Versioned
 from kapi.storage.cache import Cache
 from kapi.storage.codec import clone, decode
 from kapi.storage.entries import CacheEntry
+from kapi.worker import Worker
 from kcore.env import Env
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -42,14 +42,15 @@ class Writer:
         catalog: Catalog,
         *,
         conform: SchemaConformer,
+        worker: Worker,
     ) -> None:
         self.cache = cache
         self.env = env
         self.admission = admission
         self.gates = catalog.gates
-        self.ownership = Ownership(env, node_of, catalog)
+        self.worker = worker
+        self.ownership = Ownership(env, node_of, catalog, worker)
         self._conform = conform
-        self._validating = asyncio.Lock()
         self.hooks: dict[str, Hooks] = {}
         """The hooks of each resource that has any, by its qualified name."""
         self.ttl_s: dict[str, int] = {}
@@ -80,11 +81,6 @@ class Writer:
         hooks = self.hooks.get(kind.resource.qualified)
         if hooks:
             await hooks.release(hooks.held(obj), obj)
-
-    async def off_loop(self, errors: Iterable[Invalid]) -> list[Invalid]:
-        """Run a lazy validation in a thread. Only one runs at a time: each competes with the loop for the GIL."""
-        async with self._validating:
-            return await self.env.disk.offload(list, errors)
 
 
 async def converted(kind: Kind, entry: CacheEntry, *, bypass_cache: bool = True) -> CacheEntry:
@@ -118,12 +114,11 @@ def attributes_of(
         request_options=write.options,
         converted_from=write.asked,
         empties=write.empties,
+        load=write.load,
     )
 
 
-async def errors_of_empties(
-    writer: Writer, kind: Kind, new: Obj, old: Obj | None, write: WriteContext
-) -> list[Invalid]:
+def errors_of_empties(kind: Kind, new: Obj, old: Obj | None, write: WriteContext) -> list[Invalid]:
     """The further errors that a normalised object has with the empty lists and maps of its request.
 
     Both forms are validated as new objects, because no comparison with the stored one counts these values.
@@ -134,12 +129,8 @@ async def errors_of_empties(
     if old is not None:
         sent = write.rules.shape(kind, sent, old)
     strategy.adapt(sent, old)
-
-    def further() -> Iterator[Invalid]:
-        known = set(strategy.validate(new, None))
-        yield from (error for error in strategy.validate(sent, None) if error not in known)
-
-    return await writer.off_loop(further()) if strategy.is_slow_to_validate(new) else list(further())
+    known = set(first_causes(strategy.validate(new, None)))
+    return first_causes(error for error in strategy.validate(sent, None) if error not in known)
 
 
 def complete(hooks: Hooks | None, kind: Kind, new: Obj, old: Obj | None, broken: list[Invalid]) -> None:

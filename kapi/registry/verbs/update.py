@@ -9,11 +9,12 @@ store confirms that version before a refusal, and before an update that changes 
 from collections.abc import Awaitable, Callable
 
 from kapi.admission.chain import Attributes
-from kapi.errors import Conflict, NotFound
+from kapi.errors import Conflict, NotFound, first_causes
 from kapi.registry import builtins, deletion, metadata
-from kapi.registry.encoding import encoded, rehearsed, unless_same
+from kapi.registry.encoding import encoded, rehearsed, unless_same, weigh
 from kapi.registry.kind import Kind
 from kapi.registry.normal import dropped
+from kapi.registry.strategy import Invalid
 from kapi.registry.verbs.reservations import Reservations
 from kapi.registry.verbs.steps import (
     Moved,
@@ -27,6 +28,7 @@ from kapi.registry.verbs.steps import (
     unmoved,
 )
 from kapi.registry.write import WriteContext
+from kapi.schemas.sizes import is_heavy
 from kapi.storage.base import KeyMissing, RevisionConflict, Versioned
 from kapi.storage.codec import clone, encode
 from kapi.storage.entries import CacheEntry
@@ -62,6 +64,7 @@ async def update(
         nonlocal reserved
         if reserved is not None:  # the attempt before was not stored, and its reservations would obstruct this one
             await reserved.give_back()
+        write.load.is_heavy |= is_heavy(current.value)
         old = await writer.decoded(kind, current)
         new = await transform(old if write.replaces else write.rules.draft(old))
         new, attributes = await _updated(writer, kind, place, new, old, write=write)
@@ -75,12 +78,12 @@ async def update(
         elif write.review is not None:
             await write.review(new, old)
         if attributes.is_patched or write.needs_pruning:
-            new = writer.pruned(kind, new)
+            new = await writer.worker.run(write.load, writer.pruned, kind, new)
         if finished:
             raise _Finished(current, old, new)
         if write.options.dry_run:
             return await rehearsed(kind, new, 'selfLink')
-        value = unless_same(await encoded(kind, new, write), current.value, new, old)
+        value = unless_same(await encoded(kind, new, old, write, writer.worker), current.value, new, old)
         reserved.is_sent = True
         return value
 
@@ -136,41 +139,48 @@ async def _updated(
     sent = dict(new)
     new = attributes.obj = write.rules.shape(kind, new, old)
     strategy = kind.strategy
-    write.rules.default(kind, new, old)
+    await writer.worker.run(write.load, write.rules.default, kind, new, old)
+    weigh(new, old, write.load)
     if attributes.is_patched:
         refuse(kind, new, metadata.wrong_kind(kind, new))
     if effect != 'change':
         await writer.ownership.record(kind, new, old, write, sent)
-        metadata.drop_repeated_owners(new, write.warnings, metadata.AFTER_ADMISSION if write.options.patches else '')
+        if 'ownerReferences' in new['metadata']:
+            when = metadata.AFTER_ADMISSION if write.options.patches else ''
+            await writer.worker.run(write.load, metadata.drop_repeated_owners, new, write.warnings, when)
+    write.load.is_heavy |= not write.subresource and strategy.is_slow_to_validate(new)
+    broken = await writer.worker.run(write.load, _errors, writer, attributes, new, old, write)
+    complete(None if write.subresource else writer.hooks.get(kind.resource.qualified), kind, new, old, broken)
+    if differ_only_in_time(new, old) and not write.has_empty_metadata:
+        new['metadata']['managedFields'] = old['metadata']['managedFields']
+    warn = strategy.status_warnings if write.subresource == 'status' else strategy.warnings
+    warnings = await writer.worker.run(write.load, lambda: list(warn(new, old)))
+    write.warnings[:] = dict.fromkeys([*write.warnings, *warnings])
+    return new, attributes
+
+
+def _errors(writer: Writer, attributes: Attributes, new: Obj, old: Obj, write: WriteContext) -> list[Invalid]:
+    """Set the fields that the server owns, and validate the update."""
+    kind = attributes.kind
+    strategy = kind.strategy
     rules = builtins.rules_for(new, old, write)
     write.warnings += strategy.adapt(new, old)
-    broken = list(metadata.validate_change(kind, new, old))
+    broken = first_causes(metadata.validate_change(kind, new, old))
     if write.subresource:
         strategy.stamp_status(new, old, writer.env.clock.wall)
-    errors = write.in_view(rules.check(kind, new, old), new, old)
-    is_slow = not write.subresource and strategy.is_slow_to_validate(new)
-    broken += await writer.off_loop(errors) if is_slow else errors
+    broken += first_causes(write.in_view(rules.check(kind, new, old), new, old))
     emptied = dropped(new, write.empties) if write.empties and not attributes.is_patched else None
     if emptied and strategy.tells_empty:
         broken += strategy.note_empty(new, old, emptied)
     elif emptied:
-        broken += await errors_of_empties(writer, kind, new, old, write)
-    complete(None if write.subresource else writer.hooks.get(kind.resource.qualified), kind, new, old, broken)
-    if differ_only_in_time(new, old) and not write.has_empty_metadata:
-        new['metadata']['managedFields'] = old['metadata']['managedFields']
-    warnings = strategy.status_warnings(new, old) if write.subresource == 'status' else strategy.warnings(new, old)
-    write.warnings[:] = dict.fromkeys([*write.warnings, *warnings])
-    return new, attributes
+        broken += errors_of_empties(kind, new, old, write)
+    return broken
 
 
 async def _mutated(writer: Writer, attributes: Attributes, sent: Obj, old: Obj, write: WriteContext) -> Obj:
     """Run mutating admission on the whole object of an update, including the parts that it may not write."""
     kind = attributes.kind
-    new = attributes.obj = clone(sent)  # it may share parts with `old`
-    kind.strategy.default_update(new, old)
-    kind.strategy.default_status(new)
-    if not write.options.patches:
-        metadata.drop_repeated_owners(new, write.warnings)
+    new = attributes.obj = await writer.worker.run(write.load, _defaulted_copy, kind, sent, old, write)
     if not write.recorded:
         # The client becomes the manager only of what it may write.
         writable = new | {'metadata': dict(new['metadata'])}
@@ -181,6 +191,16 @@ async def _mutated(writer: Writer, attributes: Attributes, sent: Obj, old: Obj, 
         if 'managedFields' in shaped['metadata']:
             new['metadata']['managedFields'] = shaped['metadata']['managedFields']
     await mutate(writer.admission, attributes, new, write)
+    return new
+
+
+def _defaulted_copy(kind: Kind, sent: Obj, old: Obj, write: WriteContext) -> Obj:
+    new = clone(sent)  # it may share parts with `old`
+    kind.strategy.default_update(new, old)
+    kind.strategy.default_status(new)
+    weigh(new, old, write.load)
+    if not write.options.patches:
+        metadata.drop_repeated_owners(new, write.warnings)
     return new
 
 

@@ -37,6 +37,7 @@ def attributes_of(
         warnings=ctx.warnings,
         annotations=ctx.annotations,
         request_options=options,
+        load=ctx.load,
     )
 
 

@@ -6,6 +6,7 @@ from kapi import addons
 from kapi.authz.union import AccessRequest, forbidden
 from kapi.errors import AlreadyExists, BadRequest, Conflict, NotFound
 from kapi.registry.alias import stored_kind, to_served, to_stored
+from kapi.registry.encoding import weigh
 from kapi.registry.kind import Kind
 from kapi.registry.metadata import check_name
 from kapi.registry.options import WriteOptions, write_options
@@ -52,7 +53,8 @@ async def apply(ctx: Context, kind: Kind) -> Reply:
             meta = merged['metadata']
             write.has_empty_metadata = not all(map(meta.get, _OPTIONAL_METADATA.intersection(meta)))
             write.needs_pruning = kind.definition.schemas[kind.resource.api_version].embeds
-        return to_stored(kind, decoded(ctx, kind, merged))
+        weigh(merged, old, ctx.load)
+        return to_stored(kind, await ctx.server.worker.run(ctx.load, decoded, ctx, kind, merged))
 
     for _ in range(CREATE_RACES_MAX):
         try:
@@ -104,7 +106,7 @@ async def _read_config(ctx: Context, kind: Kind, options: WriteOptions) -> Obj:
     meta = config.get('metadata')
     if isinstance(meta, dict) and meta.get('managedFields') is not None:
         raise BadRequest('metadata.managedFields must be nil')
-    _check_fit(ctx, kind, config)
+    await ctx.server.worker.run(ctx.load, _check_fit, ctx, kind, config)
     if strict_error and options.field_validation == 'Strict':
         what = 'patch' if ctx.server.gates.is_enabled(ungated.PATCH_PARSED_FIRST) else 'YAML'
         raise BadRequest(f'error strict decoding {what}: error converting YAML to JSON: {strict_error}')

@@ -19,7 +19,7 @@ from kapi.registry.listing import list_objects
 from kapi.registry.options import UNSAFE_DELETE_OPTION, DeleteOptions, WriteOptions, delete_options, list_options
 from kapi.registry.selection import compile_selection
 from kapi.registry.write import WriteContext
-from kapi.server.bodies import parsed, read_body
+from kapi.server.bodies import note_size, parsed, read_body
 from kapi.server.context import Context, Reply
 from kapi.server.handlers import builtins
 from kapi.server.handlers.get import namespace_of
@@ -42,7 +42,11 @@ async def read_options(ctx: Context) -> DeleteOptions:
     data = await read_body(ctx)
     if data:
         media = body_media(ctx.raw.headers.get('Content-Type', ''))
-        body = ctx.server.schemas.decode_protobuf(data) if media == PROTOBUF else (await parsed(ctx, data, media))[0]
+        if media == PROTOBUF:
+            note_size(ctx, data, media)
+            body = await ctx.server.worker.run(ctx.load, ctx.server.schemas.decode_protobuf, data)
+        else:
+            body, _ = await parsed(ctx, data, media)
     knows_unsafe = ctx.server.gates.is_enabled('AllowUnsafeMalformedObjectDeletion')
     return delete_options(ctx.info.query, body, knows_unsafe=knows_unsafe)
 
@@ -80,7 +84,7 @@ async def _delete_unreadable(ctx: Context, kind: Kind, namespace: str, options: 
 def _write(ctx: Context, kind: Kind, options: DeleteOptions) -> WriteContext:
     if kind.strategy.orphan_warning and not options.propagation:
         ctx.warnings.append(kind.strategy.orphan_warning)
-    write = WriteContext(ctx.user, warnings=ctx.warnings, annotations=ctx.annotations, asked=kind)
+    write = WriteContext(ctx.user, warnings=ctx.warnings, annotations=ctx.annotations, asked=kind, load=ctx.load)
     if options.dry_run:
         write.options = WriteOptions(dry_run=True)
     return write

@@ -5,8 +5,6 @@ from collections.abc import Mapping
 from contextlib import suppress
 from itertools import compress
 
-import orjson
-
 from kapi import requestinfo
 from kapi.errors import BadRequest, Expired, MethodNotAllowed, NotFound, UnknownPath
 from kapi.history import queries
@@ -22,6 +20,7 @@ from kapi.registry.selection import compile_selection
 from kapi.server.context import Context, Reply
 from kapi.server.lists import in_chunks, list_reply
 from kapi.server.respond import entry_reply
+from kapi.storage.codec import encode_wrapper
 from kapi.storage.entries import CacheEntry
 from kapi.storage.scans import map_entries
 from kapi.waits import waiting_for
@@ -61,7 +60,7 @@ async def route(ctx: Context) -> Reply:
             answer = await _timeline(ctx)
         case _:
             raise UnknownPath(ctx.info.path)
-    return Reply(in_chunks(orjson.dumps(answer)))
+    return Reply(in_chunks(encode_wrapper(answer)))
 
 
 def _reader(ctx: Context) -> Reader:

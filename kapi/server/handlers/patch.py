@@ -4,6 +4,7 @@ The patch is applied inside the registry's optimistic loop, to a fresh copy each
 different fields never lose each other.
 """
 
+from collections.abc import Awaitable
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
@@ -15,17 +16,19 @@ from kapi.errors import BadRequest, InvalidObject, TooLarge, UndecodableObject, 
 from kapi.flow.turns import PLACE_BYTES
 from kapi.registry.alias import stored_kind, to_served, to_stored
 from kapi.registry.broken import invalid
+from kapi.registry.encoding import weigh
 from kapi.registry.kind import Kind
 from kapi.registry.options import FieldValidation, WriteOptions, cannot_unmarshal, write_options
 from kapi.registry.write import MAIN_RESOURCE_RULES, draft_of
 from kapi.schemas import decode, gojson, structural
 from kapi.schemas.decode import whole_numbers
 from kapi.schemas.schema import STRICT_ERRORS_MAX, ObjectWithPairs
-from kapi.server.bodies import read_body
+from kapi.server.bodies import note_size, read_body
 from kapi.server.context import Context, Reply
 from kapi.server.decoding import check_type, conform
 from kapi.server.handlers.apply import apply
 from kapi.server.handlers.get import namespace_of
+from kapi.server.negotiation import JSON
 from kapi.server.respond import entry_reply
 from kcore.features import ungated
 from kcore.meta import patch as patches
@@ -56,7 +59,7 @@ async def patch(ctx: Context, kind: Kind) -> Reply:
     )
 
     async def transform(old: Obj) -> Obj:
-        return to_stored(kind, change(draft_of(old, ()) if shares else to_served(kind, old)))
+        return to_stored(kind, await change(draft_of(old, ()) if shares else to_served(kind, old)))
 
     entry = await ctx.server.registry.update(
         stored_kind(kind), namespace_of(ctx, kind), ctx.info.name, transform, write
@@ -82,6 +85,7 @@ async def read_patch(ctx: Context, kind: Kind, options: WriteOptions, *, what: K
             f'the body of the request was in an unknown format - accepted media types include: {listed}'
         )
     data = await read_body(ctx)
+    note_size(ctx, data, JSON)
     try:
         loaded = orjson.loads(data)
     except orjson.JSONDecodeError:
@@ -108,7 +112,10 @@ class Patch:
         """Whether this is a merge patch that names nothing but the metadata. Ask before it is applied."""
         return type(self.loaded) is dict and self.loaded.keys() == {'metadata'}
 
-    def __call__(self, old: Obj) -> Obj:
+    def __call__(self, old: Obj) -> Awaitable[Obj]:
+        return self.ctx.server.worker.run(self.ctx.load, self._applied, old)
+
+    def _applied(self, old: Obj) -> Obj:
         """Apply the patch to `old`.
 
         The body is parsed anew for each further attempt, because the result shares parts with it.
@@ -139,7 +146,10 @@ class Patch:
         try:
             if self.media == JSON_PATCH:
                 refuses = self.ctx.server.gates.is_enabled(ungated.JSON_PATCH_NEEDS_OBJECT)
-                return patches.json_patch(old, body, keeps_root=not refuses)
+                new = patches.json_patch(old, body, keeps_root=not refuses)
+                if self.ctx.load.is_heavy:  # its copies may have added a million values
+                    weigh(new, old, self.ctx.load)
+                return new
             if self.media == MERGE_PATCH:
                 return dict(patches.merge_patch(old, body))
             new = patches.strategic_merge_patch(old, body, self.ctx.server.schemas.node(self.kind.resource))

@@ -7,6 +7,7 @@ import orjson
 from kapi.authn.identity import BadToken
 from kapi.errors import BadRequest, InvalidObject, NotAcceptable
 from kapi.registry import metadata
+from kapi.registry.encoding import weigh
 from kapi.registry.kind import Kind
 from kapi.registry.options import write_options
 from kapi.server.context import Context, Reply
@@ -57,8 +58,9 @@ async def review(ctx: Context, kind: Kind) -> Reply:
     options = write_options(ctx.info.query, 'CreateOptions', ctx.user_agent)
     body = await read_object(ctx, kind, options)
     metadata.drop_system_fields(metadata.set_namespace(kind, body, ctx.info.namespace))
-    metadata.drop_repeated_owners(body, ctx.warnings)
-    errors = list(kind.strategy.validate(body, None))
+    await ctx.server.worker.run(ctx.load, metadata.drop_repeated_owners, body, ctx.warnings)
+    errors = await ctx.server.worker.run(ctx.load, lambda: list(kind.strategy.validate(body, None)))
+    weigh(body, None, ctx.load)
     if errors:
         raise InvalidObject('', kind.resource.group, '', errors)
     await ctx.server.registry.ownership.record(kind, body, None, ctx.write(options))

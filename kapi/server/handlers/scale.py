@@ -70,18 +70,15 @@ async def patch(ctx: Context, kind: Kind, scale: ScaleSubresource) -> Reply:
     if media_of(ctx) != APPLY:
         options = write_options(ctx.info.query, 'PatchOptions', ctx.user_agent)
         change = await read_patch(ctx, kind, options, what=SCALE_KIND)
-
-        async def patched(before: Obj) -> Obj:
-            return change(before)
-
-        return await _written(ctx, kind, scale, ctx.write(options), patched)
+        return await _written(ctx, kind, scale, ctx.write(options), change)
     write = ctx.write(apply_options(ctx))
     write.operation = 'Apply'
     write.recorded = True
     config = await read_part(ctx, kind, write.options, what=SCALE_KIND)
 
     async def applied(before: Obj) -> Obj:
-        new = decoded(ctx, SCALE_KIND, await ctx.server.registry.ownership.apply(SCALE_KIND, before, config, write))
+        merged = await ctx.server.registry.ownership.apply(SCALE_KIND, before, config, write)
+        new = await ctx.server.worker.run(ctx.load, decoded, ctx, SCALE_KIND, merged)
         if kind.edition and new.get('spec') != before.get('spec'):  # upstream may accept one that changes nothing
             ctx.warnings.append(Leniency(LenientCase.CUSTOM_SCALE_APPLY))
         return new

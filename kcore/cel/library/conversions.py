@@ -23,6 +23,7 @@ from kcore.cel.values import (
     type_name,
     uint64,
 )
+from kcore.effort import spend
 
 _CLAUSE = re.compile(r'%(?:\.(?P<digits>[0-9]{0,3}))?(?P<verb>.?)', re.DOTALL)
 _WHOLE = ('int', 'uint')
@@ -184,6 +185,7 @@ def _shown(value: Any) -> str:
 
 def _literal(value: Any) -> str:
     """Format a value as an element of a list or a map."""
+    spend(8 + (len(value) if isinstance(value, str | bytes) else 0))  # a list may have one value many times
     match value:
         case str():
             return json.dumps(value, ensure_ascii=False)

@@ -8,7 +8,8 @@ from typing import Any
 from kcore.cel.library.operators import ORDERED
 from kcore.cel.library.table import Table
 from kcore.cel.library.times import Duration
-from kcore.cel.values import EvalError, NoOverload, UInt, equal, equality_key, int64, type_name, uint64
+from kcore.cel.values import ITEM_EFFORT, EvalError, NoOverload, UInt, equal, equality_key, int64, type_name, uint64
+from kcore.effort import spend
 
 
 def comparable(items: list[Any]) -> list[Any]:
@@ -53,6 +54,7 @@ def _set(items: list[Any]) -> set[Hashable]:
 def flatten(items: list[Any], depth: int = 1) -> list[Any]:
     if depth < 0:
         raise EvalError('level must be non-negative')
+    spend(ITEM_EFFORT * len(items))
     return [x for item in items for x in (flatten(item, depth - 1) if depth and isinstance(item, list) else [item])]
 
 

@@ -18,6 +18,7 @@ from kcore.cel.values import (
     type_name,
     uint64,
 )
+from kcore.effort import spend
 
 NUMBER = 'int|uint|double'
 ORDERED = (NUMBER, 'bool', 'string', 'bytes', 'timestamp', 'duration')
@@ -44,7 +45,10 @@ def has_key(key: Any, mapping: Mapping[Any, Any]) -> bool:
 
 
 def in_list(item: Any, items: list[Any]) -> bool:
-    return item in items and (type(item) is str or any(equal(item, other) for other in items))
+    if type(item) is not str:
+        return any(equal(item, other) for other in items)
+    spend(len(items) * (len(item) // 4096))
+    return item in items
 
 
 def _value(maybe: OptionalValue) -> Any:

@@ -6,6 +6,7 @@ from typing import Any
 
 import orjson
 
+from kcore.effort import spend
 from kcore.meta.objects import Obj
 from kcore.meta.patch.errors import SHOWN_CHARS_MAX, BadPatch, PatchFailed, PatchTooLarge, ValueDiffers
 
@@ -14,6 +15,8 @@ COPIED_BYTES_MAX = 3 * 1024 * 1024
 """Most bytes of JSON that the `copy` operations of one patch may add (upstream's figure).
 Each could double the object."""
 REJECTED = 'the server rejected our request due to an error in our request'
+_COPIED_BYTE_EFFORT = 6
+"""What the later steps of a write may spend on a copied byte, in the unit of `kcore.effort`."""
 _INDEX = re.compile(r'[+-]?[0-9]{1,18}')
 
 
@@ -127,6 +130,7 @@ class _Document:
     def _copy(self, path: Any) -> Any:
         text = orjson.dumps(self._get(path))
         self._copied += len(text)
+        spend(_COPIED_BYTE_EFFORT * min(len(text), COPIED_BYTES_MAX))
         if self._copied > COPIED_BYTES_MAX:
             what = 'Unable to complete the copy, the accumulated size increase of copy is'
             raise PatchFailed(f'{what} {self._copied}, exceeding the limit {COPIED_BYTES_MAX}')

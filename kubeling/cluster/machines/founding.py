@@ -14,6 +14,7 @@ from typing import Any
 
 import orjson
 
+from kapi.storage.compression import compressed, expanded
 from kcore.env import Env
 from kcore.meta.objects import get_path
 from kcore.tasks import start
@@ -166,11 +167,11 @@ async def _merge_nodes(store: StoreClient, gone: set[str], name: str) -> None:
 
     for plural, field in (('pods', 'nodeName'), ('persistentvolumes', 'nodeAffinity')):
         for kv in (await store.range(f'/registry/{plural}/'.encode(), f'/registry/{plural}0'.encode())).kvs:
-            obj = orjson.loads(kv.value)
+            obj = orjson.loads(expanded(kv.value))
             before = get_path(obj, f'spec.{field}')
             after = renamed(before)
             if after != before:
                 obj['spec'][field] = after
-                await store.put(kv.key, orjson.dumps(obj))
+                await store.put(kv.key, compressed(orjson.dumps(obj)))
     for node in gone:
         await store.delete(f'/registry/nodes/{node}'.encode())

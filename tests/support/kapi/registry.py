@@ -12,6 +12,7 @@ from kapi.registry.options import DeleteOptions, WriteOptions
 from kapi.registry.store import Registry
 from kapi.registry.write import STATUS_RULES, WriteContext
 from kapi.server.schemas import Schemas
+from kapi.worker import Worker
 from tests.support.kapi.kinds.valid import STORED, VALID
 
 NAMESPACE = 'shop'
@@ -115,7 +116,15 @@ def reviewer():
 @pytest.fixture
 def registry(cache, env, reviewer):
     schemas = Schemas()
-    return Registry(cache, env, AdmissionChain([reviewer]), schemas.node, Catalog(()), conform=schemas.conform)
+    return Registry(
+        cache,
+        env,
+        AdmissionChain([reviewer]),
+        schemas.node,
+        Catalog(()),
+        conform=schemas.conform,
+        worker=Worker(env.disk),
+    )
 
 
 @pytest.fixture

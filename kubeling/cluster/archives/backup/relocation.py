@@ -9,6 +9,7 @@ from pathlib import Path
 
 import orjson
 
+from kapi.storage.compression import compressed, expanded
 from kcore.contracts.localvolumes import LOCALVOLUMES, STORE_KEY, claim_key
 from kcore.meta.objects import Obj, controller_of, get_path, is_pod_finished, name_of, namespace_of
 from kstore import wire
@@ -96,12 +97,13 @@ class Relocation:
 
             def listed(plural: str) -> Iterator[tuple[bytes, Obj]]:
                 for key in store.keys(f'/registry/{plural}/'.encode(), f'/registry/{plural}0'.encode()):
-                    yield key, orjson.loads(KeyValue(*wire.unpack(store.current(key) or b'')).value)
+                    yield key, orjson.loads(expanded(KeyValue(*wire.unpack(store.current(key) or b'')).value))
 
             for key, obj in self.changes(listed):
-                txn.run(
-                    store, [operations.parse_put(key, orjson.dumps(obj)) if obj else operations.parse_delete(key)], []
+                change = (
+                    operations.parse_put(key, compressed(orjson.dumps(obj))) if obj else operations.parse_delete(key)
                 )
+                txn.run(store, [change], [])
             await fsm.flush()
         finally:
             engine.close()

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import orjson
 
+from kapi.storage.compression import JSON_BYTES_MAX, PLAIN_BYTES_MAX, compressed
 from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED_STORE, STORE_KEY, store_of, store_of_node
 from kcore.contracts.simulation import is_simulated, node_number
 from kcore.env import Env
@@ -24,7 +25,6 @@ from kcore.meta.objects import (
     status_of,
 )
 from kcore.meta.times import format_time
-from kstore.mvcc.operations import VALUE_BYTES_MAX
 from kubeling.cluster.archives.backup.relocation import Relocation
 from kubeling.cluster.archives.saved import consent, objects
 from kubeling.cluster.archives.saved.credentials import Earlier
@@ -104,8 +104,7 @@ class AdaptedObjects:
             self.values.pop(key, None)
             return
         value = objects.encode(obj)
-        reserve = objects.OVERHEAD_BYTES if '/secrets/' in key else 0
-        if len(value) > VALUE_BYTES_MAX - reserve:
+        if len(value) > JSON_BYTES_MAX or len(compressed(value)) > PLAIN_BYTES_MAX:
             raise Damaged(f'{key} is larger than the store allows')
         self.values[key] = value
 

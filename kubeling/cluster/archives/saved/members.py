@@ -8,6 +8,7 @@ from pathlib import Path
 import orjson
 
 from kapi.storage.cache import RELEASE_PREFIX
+from kapi.storage.compression import compressed
 from kapi.storage.encryption import ENCRYPTED_PREFIXES, KeyFile
 from kcore.env import Env
 from kstore.command import Action, Command
@@ -51,7 +52,8 @@ def create(
         )
         while copy.values:
             key, value = copy.values.popitem()
-            yield key.encode(), sealer.seal(key, value) if key.startswith(ENCRYPTED_PREFIXES) else value
+            stored = compressed(value)
+            yield key.encode(), sealer.seal(key, stored) if key.startswith(ENCRYPTED_PREFIXES) else stored
 
     asyncio.run(_make_members(layout, puts(), file.index.revision, folder, env))
     return copy.ready

@@ -12,11 +12,12 @@ import orjson
 
 from kapi.storage.cache import REGISTRY, resource_prefix
 from kapi.storage.codec import with_go_escapes
+from kapi.storage.compression import JSON_BYTES_MAX
 from kcore.contracts import revocation
 from kcore.contracts.clusterset import ROSTER_ANNOTATION
 from kcore.contracts.tokensecrets import TOKEN_SECRET_TYPE
 from kcore.meta.objects import Obj, annotations_of, controller_of, key_of, labels_of, namespace_of, spec_of
-from kstore.mvcc.operations import KEY_BYTES_MAX, VALUE_BYTES_MAX
+from kstore.mvcc.operations import KEY_BYTES_MAX
 from kubeling.cluster.archives.saved.parts import Damaged
 from kubeling.cluster.machines import keys
 
@@ -116,7 +117,7 @@ def read(source: BinaryIO, room: int) -> Iterator[tuple[str, Obj]]:
     """
     while lengths := source.read(LENGTHS.size):
         key_size, size = LENGTHS.unpack(lengths.ljust(LENGTHS.size, b'\xff'))
-        if key_size > KEY_BYTES_MAX or size > VALUE_BYTES_MAX:
+        if key_size > KEY_BYTES_MAX or size > JSON_BYTES_MAX:
             raise Damaged('an object or its key is larger than the store allows')
         room = room - key_size - size - OVERHEAD_BYTES
         if room < 0:

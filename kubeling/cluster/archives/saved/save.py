@@ -14,6 +14,7 @@ import orjson
 from kapi.release import record
 from kapi.storage.base import Storage
 from kapi.storage.cache import REGISTRY
+from kapi.storage.compression import expanded
 from kapi.storage.encryption import with_encryption
 from kclient.blocking.errors import Refused, Unreachable
 from kclient.blocking.http import Http
@@ -229,7 +230,7 @@ class _Saving:
                 page = await storage.list(REGISTRY, rv=revision, limit=PAGE_KEYS, after=items[-1].key)
                 items += page.items
         choice = next((record.decode(item.value) for item in items if item.key == record.KEY), INHERITED_RELEASE)
-        return revision, choice, {item.key: item.value for item in items}
+        return revision, choice, {item.key: expanded(item.value) for item in items}
 
     def _copy_of_store(self, folder: Path) -> Layout:
         """Copy a stopped store into `folder`, and return the copy's layout.

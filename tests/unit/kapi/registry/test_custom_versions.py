@@ -10,6 +10,7 @@ from kapi.registry.kind import Kind
 from kapi.registry.store import Registry
 from kapi.storage.codec import encode
 from kapi.storage.entries import CacheEntry
+from kapi.worker import Worker
 from kcore.meta.gvk import Resource
 from kcore.meta.schema import ANY
 from tests.support.kapi.registry import HELD, NAME, NAMESPACE, Objects, write
@@ -40,7 +41,15 @@ def without_unknown(_resource, obj, _validation):
 
 @pytest.fixture
 def things(cache, env, reviewer):
-    registry = Registry(cache, env, AdmissionChain([reviewer]), lambda _: ANY, Catalog(()), conform=without_unknown)
+    registry = Registry(
+        cache,
+        env,
+        AdmissionChain([reviewer]),
+        lambda _: ANY,
+        Catalog(()),
+        conform=without_unknown,
+        worker=Worker(env.disk),
+    )
     objects = Objects(registry, 'configmaps')
     objects.kind = Kind(SERVED, conversion=Conversion())
     return objects

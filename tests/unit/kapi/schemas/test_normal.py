@@ -113,7 +113,7 @@ def test_a_clean_custom_object_needs_no_pruning_and_no_defaults():
         clean = shape.is_clean(obj, defaulted=True)
         verdicts.add(clean)
         structural.prune(builtin_definitions().object_meta, props, settled := clone(obj), root=True)
-        structural.tidy(builtin_definitions().object_meta, props, settled)
-        shape.default(settled)
+        structural.tidy(builtin_definitions().object_meta, props, settled, structural.AddedDefaults())
+        shape.default(settled, structural.AddedDefaults())
         assert not clean or settled == obj
     assert verdicts == {True, False}
