@@ -60,7 +60,8 @@ class Worker:
         running = tasks.start_detached('heavy step', self._disk.offload(_metered, meter, step, args))
         running.add_done_callback(lambda _: self._thread.release())
         try:
-            return await tasks.shielded(running)
+            result: T = await tasks.shielded(running)
+            return result
         finally:
             meter.left = 0  # no thread can be cancelled, but this ends the step when it next spends
             del running  # else its exception would hold this frame in a cycle, and with it the object

@@ -135,6 +135,10 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready, site: Site, *, dra
                         # As a task of the group, it ends if another task fails meanwhile.
                         await start(group, 'shutdown', shut_down(member, stop_listening=listeners.close))
                     raise
+    except ExceptionGroup:
+        with contextlib.suppress(asyncio.CancelledError):  # a group that fails during a stop cancels its task again,
+            await asyncio.sleep(0)  # which would end `close` and hide the failure
+        raise
     finally:
         await member.close()
 

@@ -166,10 +166,13 @@ class ApiServer(Services):
         self.aggregator = Aggregator(self.cache, self.transport)
         self.discovery = Discovery(self.catalog, self.aggregator, subresources_of)
         self.openapi = OpenApi(self.catalog, self.schemas, self.aggregator, subresources_of)
-        self.metrics.registry.register(FlowCollector(self.fairness))
-        self.metrics.registry.register(StateCollector(self.cache, self.catalog, self.in_flight, self.aggregator))
+        self._register_collectors()
         self.live_checks = {'ping': _ping}
         self.ready_checks = {'ping': _ping, 'storage': self._storage_check, 'watch-cache': self._cache_check}
+
+    def _register_collectors(self) -> None:
+        self.metrics.registry.register(FlowCollector(self.fairness))
+        self.metrics.registry.register(StateCollector(self.cache, self.catalog, self.in_flight, self.aggregator))
 
     def _paced(self, prefixes: tuple[str, ...], delay: Delay, *, ticks: bool) -> Cache | DelayedCopy:
         """The cache, or at Kubernetes' pace a delayed copy of these resources."""

@@ -85,7 +85,7 @@ def _fields(value: dict[str, Any], node: Node, some_keys: bool, may_repeat: bool
 
 def _items(value: list[Any], node: Node, some_keys: bool, may_repeat: bool) -> list[str]:
     child = node.items or ANY
-    errors = []
+    errors: list[str] = []
     seen: set[str] = set()
     for i, item in enumerate(value):
         if errors and len(errors) >= MISFITS_MAX:

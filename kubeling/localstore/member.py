@@ -102,6 +102,8 @@ def _tear(path: Path, synced: int, rng: random.Random) -> int:
 
 
 class _NotedFile(SlowFile):
+    _disk: _Disk
+
     def __init__(self, path: Path, preallocate: int, mode: int, disk: _Disk) -> None:
         super().__init__(path, preallocate, mode, disk)
         self._path = path

@@ -68,6 +68,7 @@ AMBIENT_EXCEPTIONS: Mapping[str, str] = {
     'kubeling.guard': 'it also runs in the processes of users, which have no Env',
     'kubeling.lockstep': 'the monitor of a command starts in milliseconds: it has no Env',
     'kubeling.testing': 'it makes the Env of each component',
+    'kubeling.folders': 'it makes the folder of a test before there is any Env',
     'kubeling.seeds': 'it draws the seeds and the start time, from which each Env is made',
     'kclient.blocking.jointokens': 'a join token must be secret, so no seed may bring it back',
 }

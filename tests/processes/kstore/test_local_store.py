@@ -20,6 +20,7 @@ from kubeling.store import (
     Unreachable,
 )
 from scripts.lab.waiting import until, until_sync
+from tests.support import loops
 from tests.support.paths import ROOT
 
 PATIENT = {'deadline_s': 60}
@@ -170,7 +171,7 @@ def test_mistakes_are_refused_with_their_cause(tmp_path):
             with pytest.raises(ValueError, match=cause):
                 mistake()
         with pytest.raises(Unreachable, match='async with'):
-            asyncio.run(store.client(deadline_s=0.01).get(b'/a'))
+            loops.run(store.client(deadline_s=0.01).get(b'/a'))
         store.plot(tmp_path / 'run.svg')  # without any write
     with pytest.raises(ValueError, match='only inside'):
         store.heal()
