@@ -22,6 +22,13 @@ Parts = tuple[str, ...]
 """A path below the target. The target itself has no parts."""
 READ_BYTES_MAX = 1 << 20
 """The size limit of a long name or an extended header, which `tarfile` reads whole. Files are read in less."""
+_EXTENSIONS = (
+    tarfile.GNUTYPE_LONGNAME,
+    tarfile.GNUTYPE_LONGLINK,
+    tarfile.XHDTYPE,
+    tarfile.XGLTYPE,
+    tarfile.SOLARIS_XHDTYPE,
+)
 CORRUPTED = 'tar contents corrupted'
 
 
@@ -56,12 +63,20 @@ class _Stream:
             self.read(min(position - self._position, READ_BYTES_MAX))
 
 
+class _Entry(tarfile.TarInfo):
+    def _proc_member(self, archive: tarfile.TarFile) -> tarfile.TarInfo:
+        """Refuse an extension that is too large. This is `tarfile`'s hook for subclasses."""
+        if self.type in _EXTENSIONS and self.size > READ_BYTES_MAX:
+            raise CommandError(CORRUPTED)
+        return cast('tarfile.TarInfo', super()._proc_member(archive))  # type: ignore[misc]
+
+
 def unpack(pipe: IO[bytes], source: str, target: str) -> None:
     """Read the output of `tar cf - SOURCE` to its end, and write SOURCE as `target`. Raises CommandError."""
     stream = _Stream(pipe)
     copy = _Copy(source, target)
     try:
-        with tarfile.TarFile(fileobj=cast(IO[bytes], stream)) as archive:
+        with tarfile.TarFile(fileobj=cast(IO[bytes], stream), tarinfo=_Entry) as archive:
             for entry in archive:
                 copy.add(archive, entry)
     except tarfile.TarError, ValueError:  # ValueError: a name with a zero byte, or a number that is none

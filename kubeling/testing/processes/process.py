@@ -90,7 +90,7 @@ class Process:
         options: Options,
         clock: Clock,
         ledger: Ledger,
-        restarter: Restarter | None,
+        restarter: Restarter | None = None,
     ) -> None:
         self.log: Tail[LogLine] = Tail(attrgetter('text'))
         """Its standard output and error, of all starts."""

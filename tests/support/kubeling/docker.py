@@ -20,7 +20,7 @@ def docker(kind, tmp_path, monkeypatch, capsys):
     monkeypatch.setattr('kubeling.build.remote.Remote.__post_init__', lambda self: None)  # it takes over the log
 
     def run(line: str, code: int = 0, stdin: str = '', verb: str = 'docker'):
-        monkeypatch.setattr('sys.stdin', io.StringIO(stdin))
+        monkeypatch.setattr('sys.stdin', io.TextIOWrapper(io.BytesIO(stdin.encode())))
         actual = main([verb, *shlex.split(line)])
         output = capsys.readouterr()
         assert actual == code, output

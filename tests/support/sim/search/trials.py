@@ -185,11 +185,13 @@ class _Search:
     def _fork(self, name: str) -> bool:
         """Returns True in the trial's process, and False in this one when the trial has ended."""
         loop = asyncio.get_running_loop()
+        task = asyncio.current_task()
         reading, self._pipe = os.pipe()
         with _copied(self._cluster.folder):
             pid = os.fork()
             if not pid:
-                asyncio._set_running_loop(loop)  # a fork forgets it
+                asyncio._set_running_loop(loop)  # a fork forgets both
+                asyncio._enter_task(loop, task)
                 self._name = name
                 return True
             os.close(self._pipe)

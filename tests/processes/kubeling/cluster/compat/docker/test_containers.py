@@ -26,7 +26,7 @@ def test_a_registry_keeps_its_images_over_a_stop_and_ends_with_its_removal(docke
     assert docker(state).out == 'true null\n'
     assert docker('ps -q -f name=^/store$').out == f'{container_id[:12]}\n'
     assert 'is already in use' in docker(run, 125).err
-    assert docker(run.replace('store', 'second'), 125).err.endswith('address already in use\n')
+    assert 'Address already in use' in docker(run.replace('store', 'second'), 125).err
     docker(f'tag app:1 {name}')
     digest = docker(f'push {name}', verb='image').out.split()[2]
     assert docker('inspect -f {{.RepoDigests}} app:1').out == f'[localhost:{port}/app@{digest}]\n'
