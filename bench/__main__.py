@@ -124,11 +124,12 @@ def settings_of(args: argparse.Namespace) -> Settings:
     peers = etcds(args.bin) if args.vs == 'etcd' else ()
     if args.vs == 'etcd' and not peers:
         raise CannotRun(NO_ETCD)
-    is_repeated = (peers or args.vs) and not (args.smoke or args.is_short)
+    is_repeated = (peers or args.vs or args.name == 'breadth') and not (args.smoke or args.is_short)
     settings = Settings(
         seconds=args.seconds or _usual_seconds(args),
         runs=args.runs or (3 if is_repeated else 1),
         smoke=args.smoke,
+        is_short=args.is_short,
         peers=peers,
         cases=frozenset(('*', case) for case in args.case) if args.case else None,
         against=args.against,

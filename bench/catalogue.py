@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 BENCHMARKS: Mapping[str, str] = {
     'control-plane': 'gets, lists, writes and watches through the whole control plane',
+    'breadth': "the CPU time of many features, each divided by its peer's",
     'put': 'writes to the store: rate, latency, memory and disk',
     'get': 'reads from the store: rate and latency',
     'watch': 'events per second from the store to watchers, and their delay',
@@ -39,7 +40,7 @@ BENCHMARKS: Mapping[str, str] = {
 }
 """The summary of each benchmark, in the order in which `all` runs them."""
 NEEDS_LINUX: Mapping[str, str] = {
-    **dict.fromkeys(('pods', 'images', 'growth', 'saved'), 'for real pods'),
+    **dict.fromkeys(('breadth', 'pods', 'images', 'growth', 'saved'), 'for real pods'),
     **dict.fromkeys(('control-plane', 'scale', 'footprint', 'dashboard'), "for each process's share of memory (PSS)"),
     **dict.fromkeys(('machines', 'outage', 'slow'), 'for network namespaces'),
     'api': "for the CPU time of one of the server's threads",

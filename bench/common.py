@@ -64,6 +64,7 @@ class Settings:
     seconds: float = 4.0
     runs: int = 1
     smoke: bool = False
+    is_short: bool = False
     peers: tuple[Side, ...] = ()
     """The stores to compare with. Each is measured in turn with Kubeling, and the better one counts."""
     cases: frozenset[tuple[str, str]] | None = None

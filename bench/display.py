@@ -7,7 +7,7 @@ from rich import box
 from rich.console import Console
 from rich.table import Table
 
-from bench import tables
+from bench import ratios, tables
 from bench.figures import Result
 
 GAP = 2
@@ -37,8 +37,9 @@ class Column(NamedTuple):
 def show(results: Sequence[Result], console: Console) -> None:
     """Print one table for the cases that have the same main figure and peer, or several if it would be too wide."""
     groups: dict[tuple[str, str, str], list[Result]] = {}
+    _show_breadth([result for result in results if result.bench == ratios.NAME], console)
     for result in results:
-        if result.figures.values:
+        if result.figures.values and result.bench != ratios.NAME:
             main = next(iter(result.figures.values))
             peer = result.peer[0] if result.peer else ''
             groups.setdefault((result.bench, main, peer), []).append(result)
@@ -51,6 +52,16 @@ def show(results: Sequence[Result], console: Console) -> None:
             console.print(f'{_word_for(peer)}: the same figure for {peer}. ratio: the first figure divided by it.')
         for line in LEGENDS.get(bench, ()):
             console.print(line)
+
+
+def _show_breadth(results: Sequence[Result], console: Console) -> None:
+    found = ratios.worst_first([record for result in results for record in result.records()])
+    for headings, *rows in (ratios.row_lines(found), ratios.mean_lines(found)):
+        if rows:
+            table = table_of(headings)
+            for row in rows:
+                table.add_row(*row)
+            console.print('', table)
 
 
 def is_shown(record: tables.Record) -> bool:

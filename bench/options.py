@@ -128,7 +128,7 @@ def _add_sizes(parser: argparse.ArgumentParser) -> None:
 def _add_watch(parser: argparse.ArgumentParser) -> None:
     about = 'Without these and --value-bytes, watch measures twelve cases, for minutes.'
     add = parser.add_argument_group('options of watch', about).add_argument
-    add('--short', action='store_true', help='four cases, in about half a minute for each store')
+    add('--short', action='store_true', help='four cases, in half a minute; for breadth: small inputs, once')
     usual = ' '.join(map(str, shapes.SHORT_WATCHERS))
     add('--watchers', type=int, nargs='+', metavar='N', help=f'one case for each number ({usual})')
     writers = f'clients that put at the same time ({shapes.SHORT_WRITERS})'
@@ -215,8 +215,10 @@ def _mistake_of_control_plane(args: argparse.Namespace) -> str:
 
 
 def _mistake_of_watch(args: argparse.Namespace) -> str:
-    if args.is_short and args.name != 'watch':
-        return '--short, --watchers, --writers and --endpoints are options of watch'
+    if args.short and args.name not in ('watch', 'breadth'):
+        return '--short is an option of watch and breadth'
+    if (args.watchers or args.writers or args.endpoints) and args.name != 'watch':
+        return '--watchers, --writers and --endpoints are options of watch'
     if (args.tls_cert or args.tls_key or args.tls_ca) and not (args.endpoints and args.tls_ca):
         return 'the --tls-* options need --endpoints and --tls-ca'
     if sys.platform != 'linux' and not all(parse_ip(host) for host, _ in args.endpoints or ()):

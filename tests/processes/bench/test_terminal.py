@@ -50,7 +50,7 @@ def test_the_tables_of_all_stored_results_fit_and_cut_no_figure(width):
         ('watch --value-bytes 1000000', 'MiB in flight'),
         ('watch --seconds nan', '--seconds takes a positive number'),
         ('watch --endpoints localhost', 'is not HOST:PORT'),
-        ('put --short', 'are options of watch'),
+        ('put --short', 'is an option of watch and breadth'),
         ('watch --clients 3', 'its clients are --watchers and --writers'),
         ('ingress --value-bytes 100', 'are options of put, get'),
         ('get --clients 0', '--clients takes 1 to'),
