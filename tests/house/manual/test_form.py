@@ -14,17 +14,14 @@ def test_no_written_page_names_a_commit() -> None:
     assert [(name(page), found) for page in WRITTEN for found in commit.findall(page.read_text())] == []
 
 
-def test_each_release_has_highlights_then_upgrade_steps_then_fixes() -> None:
+def test_the_newest_release_is_told_in_full_and_the_others_in_short() -> None:
     _, *releases, _first = (ROOT / 'CHANGELOG.md').read_text().split('\n## ')
-    for release in releases:
-        version, *parts = release.split('\n### ')
-        if '.dev' in version and not parts:
-            continue  # a version that has only begun
-        titles = [part.partition('\n')[0] for part in parts]
-        assert titles in (
-            ['Highlights', 'Upgrade steps', 'Fixed'],
-            ['Highlights', 'Upgrade steps', 'Security', 'Fixed'],
-        ), version
+    titles = [re.findall(r'^### (.*)', release, re.MULTILINE) for release in releases]
+    if '.dev' in releases[0].partition('\n')[0] and not titles[0]:
+        del titles[0]  # a version that has only begun
+    newest, *earlier = titles
+    assert newest in (['Highlights', 'Upgrade steps', 'Fixed'], ['Highlights', 'Upgrade steps', 'Security', 'Fixed'])
+    assert [found for found in earlier if found not in (['Highlights'], ['Highlights', 'Security'])] == []
 
 
 def test_each_release_has_its_date() -> None:
