@@ -50,6 +50,8 @@ class PutFlag(IntFlag):
     PREV_KV = 1
     IGNORE_VALUE = 2
     IGNORE_LEASE = 4
+    RESERVE = 8
+    """The put of a transaction helps to free space, and may use the reserve beyond the quota."""
 
 
 class WatchFlag(IntFlag):

@@ -7,11 +7,14 @@ driver over a driver. Source: apiserver storage/interfaces.go, reduced to what b
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Protocol
 
 VALUE_BYTES_MAX = 1536 * 1024
 """The largest value that the store accepts. It is etcd's default."""
+USES_RESERVE = ContextVar('uses_reserve', default=False)
+"""Whether an update may go beyond the quota, if the store has a reserve for that."""
 
 
 class StorageError(Exception):

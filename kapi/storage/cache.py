@@ -21,10 +21,12 @@ from contextvars import ContextVar
 from heapq import heapify, heappop, heappush
 from typing import cast
 
+import orjson
 import structlog
 
 from kapi.storage.barrier import Barrier
 from kapi.storage.base import (
+    USES_RESERVE,
     Batch,
     Change,
     Check,
@@ -35,6 +37,7 @@ from kapi.storage.base import (
     Page,
     Replaced,
     Storage,
+    StorageFull,
     StorageUnavailable,
     Versioned,
 )
@@ -387,9 +390,11 @@ class Cache:
     async def update(self, key: str, change: Change, *, ttl_s: int = 0, origin: Versioned | None = None) -> Versioned:
         origin = origin or _versioned(self.peek(key))
         tried: list[Versioned] = []
+        value = b''
         expected = self._expected(key)
 
         async def attempt(current: Versioned) -> bytes:
+            nonlocal value
             value = await change(current)
             hook = BEFORE_WRITE.get()
             if hook is not None and value != current.value:
@@ -402,6 +407,11 @@ class Cache:
 
         try:
             stored = await self.storage.update(key, attempt, ttl_s=ttl_s, origin=origin)
+        except StorageFull:
+            if not _frees_space(key, value):
+                raise
+            with USES_RESERVE.set(True):
+                stored = await self.storage.update(key, attempt, ttl_s=ttl_s)
         finally:
             expected.discard(key)
         return stored if stored.rv == tried[0].rv else self._wrote(stored, tried[0].value)
@@ -461,6 +471,13 @@ def _is_same(one: Event, other: Event) -> bool:
     if (one.key, one.rv, one.deleted) != (other.key, other.rv, other.deleted):
         return False
     return one.deleted or one.value == other.value
+
+
+def _frees_space(key: str, value: bytes) -> bool:
+    """Whether an update is a step of a deletion, or renews a Lease, without which no controller would carry that on."""
+    if key.startswith('/registry/coordination.k8s.io/leases/'):
+        return True
+    return b'"deletionTimestamp":' in value and 'deletionTimestamp' in orjson.loads(value)['metadata']
 
 
 def _versioned(entry: CacheEntry | None) -> Versioned | None:

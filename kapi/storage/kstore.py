@@ -11,6 +11,7 @@ from typing import Any
 from urllib.parse import SplitResult, parse_qs
 
 from kapi.storage.base import (
+    USES_RESERVE,
     Batch,
     Change,
     Check,
@@ -34,7 +35,7 @@ from kcore.ip import split_address
 from kcore.network.tls import Identity
 from kstore import errors
 from kstore.client import StoreClient, WatchStream, prefix_end
-from kstore.model import KeyValue
+from kstore.model import Do, KeyValue, PutFlag, Relation, Target
 
 TRANSFER_S = 55.0
 """How much longer a call may take while large objects cross a slow link. An API request ends after 60 s anyway."""
@@ -127,6 +128,10 @@ class KstoreStorage:
         async def put_if(seen: Versioned, value: bytes) -> int | Versioned | None:
             with _translated:
                 lease = await self._leases.lease(ttl_s)
+                if USES_RESERVE.get():
+                    unchanged = (key.encode(), None, Target.MOD, Relation.EQUAL, seen.rv)
+                    done = await self.client.txn([unchanged], [(Do.PUT, key.encode(), value, lease, PutFlag.RESERVE)])
+                    return done.revision if done.succeeded else None
                 reply = await self.client.cas(key.encode(), seen.rv, value, lease=lease)
             return reply.revision if reply.succeeded else reply.kv and _versioned(reply.kv)
 

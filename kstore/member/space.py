@@ -4,7 +4,8 @@ Two things can be full. The quota bounds the live pages of the tables, so compac
 The disk may refuse a flush; applied changes then stay in memory and in the log, and the flush is retried.
 
 In both cases puts and lease grants are refused with NoSpace. Reads, deletes, compaction and existing leases continue,
-because they are needed to free space. Each member checks its own tables, and the leader's result decides.
+because they are needed to free space. So do puts with the flag RESERVE, while the reserve beyond the quota lasts.
+Each member checks its own tables, and the leader's result decides.
 """
 
 from collections.abc import Callable, Sequence
@@ -14,7 +15,7 @@ import structlog
 
 from kstore.command import Action, Command
 from kstore.errors import NoSpace, StoreError
-from kstore.model import Do
+from kstore.model import Do, PutFlag
 
 log = structlog.get_logger('kstore.space')
 
@@ -22,6 +23,8 @@ WARN_SHARE = 0.8
 """Share of the quota from which `SPACE_LOW` is raised."""
 CLEAR_SHARE = 0.95
 """Share of the quota below which `NOSPACE` ends: a little less than where it began, so that it does not flutter."""
+RESERVE_BYTES = 64 << 20
+"""How much puts with the flag RESERVE may add to the state once it has reached its quota."""
 RETRY_S = 1.0
 """Pause before a flush that found the disk full is tried again."""
 
@@ -34,6 +37,7 @@ class Space:
         self.quota_bytes = quota_bytes
         self.used_bytes = 0
         self.over_quota = False
+        self._reserve_end = 0
         self.low = False
         self.disk_full = False
         self.on_disk_full: Callable[[], None] = lambda: None
@@ -64,6 +68,7 @@ class Space:
         if over != self.over_quota:
             self.over_quota = over
             if over:
+                self._reserve_end = used_bytes + RESERVE_BYTES
                 log.error('quota was reached, puts are refused', used_bytes=used_bytes, quota_bytes=self.quota_bytes)
             else:
                 log.info('quota has room again', used_bytes=used_bytes, quota_bytes=self.quota_bytes)
@@ -81,7 +86,7 @@ class Space:
 
     def admit(self, command: bytes) -> None:
         """Raise NoSpace for a command that needs room while there is none."""
-        if not self.full or not grows(command):
+        if not self.full or not grows(command, has_reserve=not self.disk_full and self.used_bytes < self._reserve_end):
             return
         if self.disk_full:
             raise NoSpace('the disk is full: no puts until there is room; deletes and compaction work')
@@ -91,18 +96,23 @@ class Space:
         raise NoSpace(f'the state uses {used} MiB of its quota of {quota} MiB: {remedy}; puts are refused meanwhile')
 
 
-def grows(data: bytes) -> bool:
+def grows(data: bytes, *, has_reserve: bool = False) -> bool:
     """Whether a command needs space. A retry never counts: it may have been applied, so a refusal could be false."""
     try:
         command = Command.decode(data)
         if command.retry:
             return False
         if command.action == Action.TXN:
-            return _puts(command.arguments[1:3])
+            return _puts(command.arguments[1:3], has_reserve)
     except StoreError, TypeError, LookupError, RecursionError:
         return False  # the state machine reports malformed commands
     return command.action in (Action.PUT, Action.GRANT)
 
 
-def _puts(branches: Sequence[Any]) -> bool:
-    return any(op[0] == Do.PUT or (op[0] == Do.TXN and _puts(op[2:4])) for branch in branches for op in branch)
+def _puts(branches: Sequence[Any], has_reserve: bool) -> bool:
+    def needs_room(op: Sequence[Any]) -> bool:
+        if op[0] == Do.PUT:
+            return not (has_reserve and len(op) > 4 and op[4] == PutFlag.RESERVE)
+        return op[0] == Do.TXN and _puts(op[2:4], has_reserve)
+
+    return any(needs_room(op) for branch in branches for op in branch)

@@ -23,7 +23,7 @@ SHORT_KEY_BYTES_MAX = 480
 """The longest key at level 1."""
 INT_MAX = (1 << 63) - 1
 _PUT, _DELETE, _RANGE, _TXN = map(int, Do)  # a look-up in an enum takes 0.1 µs, and `&` on a flag ten times that
-PREV_KV, IGNORE_VALUE, IGNORE_LEASE = map(int, PutFlag)
+PREV_KV, IGNORE_VALUE, IGNORE_LEASE = map(int, (PutFlag.PREV_KV, PutFlag.IGNORE_VALUE, PutFlag.IGNORE_LEASE))
 _VALUE = int(Target.VALUE)
 _TARGETS = tuple(map(int, Target))  # a look-up in a set raises TypeError if a client sends a list
 _RELATIONS = tuple(map(int, Relation))
