@@ -35,6 +35,12 @@ WARN_S = 60.0
 """The period in which a lack of file descriptors is logged once."""
 
 
+class Peak:
+    """The most descriptors that were open when a connection was accepted. Its reader may lower it."""
+
+    descriptors = 0
+
+
 def raise_open_files() -> int:
     """Raise this process's soft limit of open files, and return the new limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -62,6 +68,7 @@ def client_descriptors() -> int:
 
 def may_accept(connection: socket.socket) -> bool:
     """Whether a new connection may stay. It may take the first half of the reserve, since it could be a peer's."""
+    Peak.descriptors = max(Peak.descriptors, connection.fileno())
     limit = _limit()
     return _is_below(connection.fileno(), limit - limit // (2 * RESERVE_DIVISOR))
 

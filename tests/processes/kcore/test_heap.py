@@ -31,8 +31,9 @@ heap.PERIOD_S = 0.01
 process.main('test', serve, Config())
 """
 LARGE_PROGRAM = """
-import asyncio, gc, sys, weakref
+import asyncio, gc, os, socket, sys, weakref
 from kcore import heap, process
+from kcore.env import openfiles
 from kcore.settings import Config
 
 class Connection:
@@ -50,7 +51,10 @@ async def serve(config, env, ready):
         await asyncio.sleep(heap.PERIOD_S)
     del connection
     print(max(examined) <= heap.OBJECTS_MAX)
-    if sys.argv[1] == 'bytes':
+    if sys.argv[1] == 'closed':
+        with socket.socket() as one, socket.socket(fileno=os.dup2(one.fileno(), 2 * heap.CLOSED_MIN)) as last:
+            openfiles.may_accept(last)
+    elif sys.argv[1] == 'bytes':
         grown = b'x' * 2 * heap._resident_bytes()
     else:
         heap._resident_bytes = lambda: 1  # as if the new objects filled the holes of an earlier collection
@@ -60,6 +64,10 @@ async def serve(config, env, ready):
 heap.PERIOD_S = 0.001
 process.main('test', serve, Config())
 """
+
+
+def test_a_large_heap_is_examined_whole_once_many_connections_have_closed():
+    assert subprocess.check_output([sys.executable, '-c', LARGE_PROGRAM, 'closed'], text=True, timeout=60) == 'True\n'
 
 
 @pytest.mark.parametrize('measure', ['bytes', 'objects'])
