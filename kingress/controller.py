@@ -24,7 +24,7 @@ from kingress.plan.addresses import release_unused
 from kingress.plan.ingress import plan_ingresses
 from kingress.plan.model import CONFIG_BYTES_MAX, NAMESPACE_INDEX, SECRET_KEYS, RoutingPlan, machine_of
 from kingress.plan.routes import plan_gateways
-from kingress.plan.shares import LimitShares
+from kingress.plan.shares import ProxyQuota
 from kingress.proxy.pool import BackendPool, Dial
 from kingress.proxy.server import CONNECTIONS_MAX, ProxyServer
 from kingress.routing.table import Address
@@ -90,7 +90,7 @@ class Controller:
         self._stores[CONFIGMAPS] = Store({})
         self._has_config_maps = False
         self._unbound: dict[tuple[str, Address], OSError] = {}
-        self._plan = self._next = self._empty_plan(LimitShares({}))
+        self._plan = self._next = self._empty_plan(ProxyQuota({}))
         """The plan in use. It serves until the next one is complete."""
         self._writer: Writer | None = None
         self._stale = Wakeup()
@@ -143,7 +143,7 @@ class Controller:
         finally:
             self._writer = None
 
-    def _empty_plan(self, shares: LimitShares) -> RoutingPlan:
+    def _empty_plan(self, shares: ProxyQuota) -> RoutingPlan:
         clock = self._env.clock
         return RoutingPlan(
             self._stores,
@@ -159,7 +159,7 @@ class Controller:
         )
 
     async def _new_plan(self) -> RoutingPlan:
-        plan = self._next = self._empty_plan(LimitShares(self._plan.shares.compiled))
+        plan = self._next = self._empty_plan(ProxyQuota(self._plan.shares.compiled))
         await plan_ingresses(plan)
         await plan_gateways(plan)
         release_unused(plan)

@@ -55,13 +55,13 @@ class GapPlugin:
 
     def _reach_child_processes(self, config: pytest.Config, patch: pytest.MonkeyPatch) -> None:
         """Extend a strict run to the clusters that tests start with a command, such as `kind create cluster`."""
-        from kcore.contracts.gaps import COLLECTION_VARIABLE  # noqa: PLC0415
+        from kcore.contracts.gaps import GAP_DIRECTORY_VARIABLE  # noqa: PLC0415
         from kubeling.gaps import TEST_CLUSTERS, new_collection  # noqa: PLC0415
 
         folder = tempfile.TemporaryDirectory(prefix='kubeling-')
         config.add_cleanup(folder.cleanup)
         self._collection = new_collection(Path(folder.name))
-        patch.setenv(COLLECTION_VARIABLE, str(self._collection))
+        patch.setenv(GAP_DIRECTORY_VARIABLE, str(self._collection))
         for name, value in TEST_CLUSTERS.policy.variables().items():
             patch.setenv(name, value)
 

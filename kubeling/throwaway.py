@@ -25,7 +25,7 @@ import psutil
 
 from kcore import imports
 from kcore.contracts.capabilities import NO_IMAGES
-from kcore.contracts.gaps import COLLECTION_VARIABLE
+from kcore.contracts.gaps import GAP_DIRECTORY_VARIABLE
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from kcore.tasks import causes
@@ -104,7 +104,7 @@ class Throwaway:
         if outcome != 'ready':
             raise ClusterError(detail or 'the cluster ended during its start.')
         ready = json.loads(detail)
-        own = {'USE_EXISTING_CLUSTER': 'true', MARK: str(self._folder), COLLECTION_VARIABLE: ready['collection']}
+        own = {'USE_EXISTING_CLUSTER': 'true', MARK: str(self._folder), GAP_DIRECTORY_VARIABLE: ready['collection']}
         layout = Layout.load(self._folder, self._env)
         if layout and layout.settings.registry:
             own['KUBELING_REGISTRY'] = layout.registry_host

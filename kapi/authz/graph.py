@@ -14,7 +14,7 @@ from kapi.storage.follower import ChangeFollower
 from kcore.contracts.localvolumes import LOCALVOLUMES
 from kcore.contracts.simulation import SIMULATOR_USER, node_number
 from kcore.meta.objects import Obj, annotations_of, spec_of, status_of
-from kcore.meta.podrefs import named_in
+from kcore.meta.podrefs import objects_used_by
 
 Vertex = tuple[str, str]
 """An object's namespace and name, or a node's name and a resource."""
@@ -101,7 +101,7 @@ def _needed_by(pod: Obj) -> Iterator[tuple[str, str]]:
     yield 'pods', name
     if MIRROR_ANNOTATION in annotations_of(pod):  # its node has written it, and must not choose its own permissions
         return
-    yield from named_in(spec, name)
+    yield from objects_used_by(spec, name)
     claims = [*(spec.get('resourceClaims') or ()), *(status.get('resourceClaimStatuses') or ())]
     for claim in (*claims, status.get('extendedResourceClaimStatus') or {}):
         if claim.get('resourceClaimName'):

@@ -97,7 +97,7 @@ async def _examine(reader: Inquiry, group: Group, only: str) -> str:
     return f'there is no pod {where}' if group.pods.empty else f'no pod {where} has the labels {group.pods}'
 
 
-def described(peer: Obj) -> str:
+def describe_peer(peer: Obj) -> str:
     block = peer.get('ipBlock')
     if block:
         exceptions = f' except {listed(block["except"])}' if block.get('except') else ''
@@ -109,13 +109,13 @@ def described(peer: Obj) -> str:
     return f'{who} in all namespaces' if namespaces.empty else f'{who} in namespaces with {namespaces}'
 
 
-def rules_described(policies: Sequence[Obj], direction: str) -> Iterator[str]:
+def describe_rules(policies: Sequence[Obj], direction: str) -> Iterator[str]:
     for policy in policies:
         for peers, ports in rules_of(policy, direction):
-            who = 'all addresses' if peers == [*ANYWHERE] else listed(map(described, peers))
-            yield f'{who}, on {listed(map(_port_described, ports)) or "all ports"}'
+            who = 'all addresses' if peers == [*ANYWHERE] else listed(map(describe_peer, peers))
+            yield f'{who}, on {listed(map(_describe_port, ports)) or "all ports"}'
 
 
-def _port_described(port: Obj) -> str:
+def _describe_port(port: Obj) -> str:
     last = f'-{port["endPort"]}' if port.get('endPort') else ''
     return f'{port.get("port", "all ports")}{last}/{protocol_of(port)}'

@@ -23,7 +23,7 @@ from kcore.meta.objects import (
     spec_of,
     status_of,
 )
-from kcore.meta.podrefs import named_in
+from kcore.meta.podrefs import objects_used_by
 
 SAMPLES_MAX = 5
 """The most pods that are explained out of many, one for each state."""
@@ -162,7 +162,7 @@ async def _node_failure(reader: Inquiry, node: Ref, obj: Obj) -> Finding | None:
 
 async def _without_node(reader: Inquiry, ref: Ref, obj: Obj) -> Findings:
     provisioning = False
-    for plural, name in sorted(named_in(spec_of(obj), ref.name)):
+    for plural, name in sorted(objects_used_by(spec_of(obj), ref.name)):
         claim = Ref(PERSISTENTVOLUMECLAIMS, ref.namespace, name)
         if plural != claim.resource.plural:
             continue
@@ -214,7 +214,7 @@ def _not_set_up(reader: Inquiry, ref: Ref, obj: Obj, event: Obj) -> Finding:
 def _missing_configuration(ref: Ref, obj: Obj, finding: Finding) -> Finding | None:
     """A clearer finding, if the node complains about a ConfigMap or Secret that does not exist."""
     complaint = ' '.join(filter(None, finding.details))
-    for plural, name in sorted(named_in(spec_of(obj), ref.name)):
+    for plural, name in sorted(objects_used_by(spec_of(obj), ref.name)):
         if plural in _CREATE and f'{plural[:-1]} "{name}" not found' in complaint:
             resource, words = _CREATE[plural]
             command = f'kctl create {words} {name} -n {ref.namespace} --from-literal KEY=VALUE'

@@ -65,7 +65,7 @@ async def of_pod(reader: Inquiry, pod: Obj) -> Findings:
 
 
 def _limits(policies: Sequence[Obj], direction: str) -> Finding:
-    rules = [f'Allowed: {text}.' for text in islice(peers.rules_described(policies, direction), NAMES_MAX + 1)]
+    rules = [f'Allowed: {text}.' for text in islice(peers.describe_rules(policies, direction), NAMES_MAX + 1)]
     ref, subject = _subject(policies, 'limit' if rules else 'block')
     message = f'{subject} {"the" if rules else "all"} connections {_PREPOSITIONS[direction]} the selected pods.'
     details = [*rules[:NAMES_MAX], 'More rules follow.' if len(rules) > NAMES_MAX else '']
@@ -123,7 +123,7 @@ async def of_service(reader: Inquiry, ref: Ref, pod: Obj, ports: Mapping[peers.P
 def _peer_lines(allowed: Sequence[peers.Peer], empty: Sequence[str]) -> Iterable[str]:
     for (policy, peer), why in islice(zip(allowed, empty, strict=True), NAMES_MAX):
         nothing = f' This peer matches nothing: {why}.' if why else ''
-        yield f'Policy {name_of(policy)} admits {peers.described(peer)}.{nothing}'
+        yield f'Policy {name_of(policy)} admits {peers.describe_peer(peer)}.{nothing}'
 
 
 async def mistakes(reader: Inquiry, ref: Ref, policy: Obj) -> Findings:

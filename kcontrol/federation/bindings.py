@@ -10,7 +10,7 @@ from kcontrol.federation.model import Ref, Verdict, digest, pod_spec_of, replica
 from kcontrol.federation.placement import Shares, Unschedulable
 from kcore.contracts.federation import BINDINGS, NAMESPACE
 from kcore.meta.objects import Obj, condition_is, deleting, get_path, name_of, namespace_of
-from kcore.meta.podrefs import named_in
+from kcore.meta.podrefs import objects_used_by
 from kcore.meta.times import format_time, parse_time
 
 GRACE = timedelta(minutes=5)
@@ -57,7 +57,7 @@ def frozen(spec: Obj, records: Mapping[str, Obj]) -> Obj:
 
 def dependencies(template: Obj) -> Iterable[str]:
     spec = pod_spec_of(template)
-    named = named_in(spec, '') | {('serviceaccounts', spec.get('serviceAccountName', ''))}
+    named = objects_used_by(spec, '') | {('serviceaccounts', spec.get('serviceAccountName', ''))}
     if template['kind'] == 'Ingress':
         named |= {('secrets', tls.get('secretName', '')) for tls in get_path(template, 'spec.tls') or ()}
     return sorted(f'{plural}/{namespace_of(template)}/{name}' for plural, name in named if name)

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from kcore.contracts.balancer import entries_of, served_port
-from kcore.contracts.clusterset import CARRIER_ANNOTATION, Agent, AgentRoster, prefix_of, with_prefix
+from kcore.contracts.clusterset import CLUSTERSET_ADDRESS_ANNOTATION, Agent, AgentRoster, prefix_of, with_prefix
 from kcore.contracts.private import MACHINE_ANNOTATION
 from kcore.ip import IPV4, split_address
 from kcore.meta.objects import Obj, annotations_of, condition_is, name_of, spec_of, status_of
@@ -36,7 +36,9 @@ def agents_of(nodes: Iterable[Obj]) -> tuple[Agent, ...]:
 
 def _agent(node: Obj) -> Agent | None:
     try:
-        return Agent(name_of(node), spec_of(node)['podCIDR'], *split_address(annotations_of(node)[CARRIER_ANNOTATION]))
+        return Agent(
+            name_of(node), spec_of(node)['podCIDR'], *split_address(annotations_of(node)[CLUSTERSET_ADDRESS_ANNOTATION])
+        )
     except KeyError, ValueError:
         return None
 

@@ -14,7 +14,7 @@ from kcore.ip import IPV4
 CLUSTERSET_DOMAIN = 'clusterset.local'
 SERVICE_LABEL = 'multicluster.kubernetes.io/service-name'
 SOURCE_LABEL = 'multicluster.kubernetes.io/source-cluster'
-CARRIER_ANNOTATION = 'kubeling.dev/clusterset-carrier'
+CLUSTERSET_ADDRESS_ANNOTATION = 'kubeling.dev/clusterset-carrier'
 """The Node annotation with the IP:PORT at which its agent accepts links from other members."""
 EXPORTED_ANNOTATION = f'{GROUP}/exported'
 """Marks the imported EndpointSlices that hold a member's own endpoints."""

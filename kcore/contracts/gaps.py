@@ -21,7 +21,7 @@ CASES_KEPT = 20
 """How many cases of one gap are kept."""
 REFUSED_VARIABLE = 'KUBELING_REFUSED_GAPS'
 """Names the gaps for which a surrounding run fails, so that a new cluster avoids them where it can."""
-COLLECTION_VARIABLE = 'KNODE_GAP_COLLECTION'
+GAP_DIRECTORY_VARIABLE = 'KNODE_GAP_COLLECTION'
 """Names the directory in which a surrounding run collects copies of its clusters' gaps."""
 
 
@@ -85,7 +85,7 @@ def load(disk: Disk, node: Path) -> dict[Gap, Occurrence]:
 
 def outer_collection() -> Path | None:
     """The collection of a run around this process, if there is one."""
-    named = os.environ.get(COLLECTION_VARIABLE, '')
+    named = os.environ.get(GAP_DIRECTORY_VARIABLE, '')
     return Path(named) if os.path.isdir(named) else None
 
 

@@ -1,6 +1,6 @@
 """What a Node publishes about its machine and about pod traffic between machines."""
 
-CARRIER_ANNOTATION = 'kubeling.dev/carrier'
+MESH_ADDRESS_ANNOTATION = 'kubeling.dev/carrier'
 """IP:PORT at which the node's agent accepts links from other agents."""
 NETWORK_ANNOTATION = 'kubeling.dev/machine-network'
 """The Node annotation with the network mode in effect: carrier, routes or vxlan."""

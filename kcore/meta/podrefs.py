@@ -29,7 +29,7 @@ _NEEDED = {
 }
 
 
-def named_in(spec: Obj, pod: str) -> set[tuple[str, str]]:
+def objects_used_by(spec: Obj, pod: str) -> set[tuple[str, str]]:
     """(resource, name) of the Secrets, ConfigMaps and claims that a pod's spec names."""
     return {*_of_volumes(spec, pod), *_of_containers(spec)}
 
@@ -39,7 +39,7 @@ def api_reference(spec: Obj) -> str:
 
     Source: pkg/api/pod/util.go (HasAPIObjectReference).
     """
-    named = {resource for resource, _ in named_in(spec, '')}
+    named = {resource for resource, _ in objects_used_by(spec, '')}
     found = ['serviceaccounts'] if spec.get('serviceAccountName') or spec.get('serviceAccount') else []
     found += [resource for resource in ('secrets', 'configmaps') if resource in named]
     found += ['resourceclaims'] if spec.get('resourceClaims') else []

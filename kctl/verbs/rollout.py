@@ -129,7 +129,7 @@ def history(session: Session, revision: int, **options: Any) -> None:
             rows = [f'{number}\t{rollouts.cause(each) or "<none>"}' for number, each in sorted(found.items())]
             say(f'{title}\n' + tabulate(['REVISION\tCHANGE-CAUSE', *rows]) + '\n')
         elif revision in found:
-            say(f'{title}\n{rollouts.described(found[revision], with_cause=True)}')
+            say(f'{title}\n{rollouts.describe_template(found[revision], with_cause=True)}')
         else:
             raise CommandError('unable to find the specified revision')
 
@@ -152,7 +152,7 @@ def undo(session: Session, to_revision: int, **options: Any) -> None:
             if number not in found:
                 raise CommandError(f'unable to find specified revision {number} in history')
             if writer.offline:
-                writer.report(obj, rollouts.described(found[number]))
+                writer.report(obj, rollouts.describe_template(found[number]))
             elif spec_of(obj).get('paused'):
                 advice = "resume it first with 'kctl rollout resume' and try again"
                 raise CommandError(f'you cannot rollback a paused deployment; {advice}')

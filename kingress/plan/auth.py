@@ -17,7 +17,7 @@ from kingress.plan.model import RoutingPlan, service_key
 from kingress.plan.served import Served
 from kingress.plan.specs import hosts_of
 from kingress.routing import certificates, filters, forwardauth, paths, variables
-from kingress.routing.clients import NGINX_MODES, ClientCheck
+from kingress.routing.clients import VERIFY_CLIENT_MODES, ClientCheck
 from kingress.routing.messages import METHODS, Verifier
 from kingress.routing.table import Backend, BackendProtocol, RoutingRule, RuleLimits, host_patterns
 
@@ -151,7 +151,7 @@ def _depth(text: str) -> int:
 
 
 def _mode(text: str) -> str:
-    return values.matching('|'.join(NGINX_MODES), text, f'one of {", ".join(NGINX_MODES)}')[0]
+    return values.matching('|'.join(VERIFY_CLIENT_MODES), text, f'one of {", ".join(VERIFY_CLIENT_MODES)}')[0]
 
 
 def _method(text: str) -> bytes:

@@ -20,7 +20,7 @@ from kcore.contracts.machines import ROLE_LABEL
 from kcore.contracts.nat64 import to_ipv4_if_nat64
 from kcore.meta.gvk import CONFIGMAPS, NAMESPACES, NODES, SECRETS, SERVICES, Resource
 from kcore.meta.objects import Obj, annotations_of, key_of, labels_of, namespace_of, spec_of, status_of, uid_of
-from kingress.plan.shares import LimitShares
+from kingress.plan.shares import ProxyQuota
 from kingress.routing import certificates
 from kingress.routing.forwardauth import SubrequestSender
 from kingress.routing.nginx import RecordCase
@@ -91,7 +91,7 @@ class RoutingPlan:
     new_id: Callable[[], str]
     unbound: Mapping[tuple[str, Address], OSError]
     """The protocols and addresses at which this process failed to listen, each with its error."""
-    shares: LimitShares
+    shares: ProxyQuota
     clock: Callable[[], float]
     ask: SubrequestSender
     record_case: RecordCase

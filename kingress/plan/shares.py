@@ -15,7 +15,7 @@ Expression = tuple[bytes, bool]
 """A regular expression's text, and whether it captures groups."""
 
 
-class LimitShares:
+class ProxyQuota:
     """Counts what each object and each namespace uses of the proxy's limits."""
 
     def __init__(self, earlier: Mapping[Expression, Any]) -> None:

@@ -16,7 +16,7 @@ from OpenSSL import SSL, crypto
 from kcore.caches import FILE_BYTES_MAX, sized_cache
 from kcore.network.pem_files import as_file
 from kingress.routing.certificates import HTTP_PROTOCOLS, Pair
-from kingress.routing.clients import described
+from kingress.routing.clients import handshake_result
 from kingress.routing.messages import ClientCertificate, Verifier
 
 CHUNK_BYTES = 64 * 1024
@@ -136,7 +136,7 @@ class MutualConnection:
             raise ssl.SSLWantReadError from None
         try:
             presented = self._openssl.get_peer_certificate(as_cryptography=True)
-            self.certificate = described(self._verifier, presented, self._errors)
+            self.certificate = handshake_result(self._verifier, presented, self._errors)
         except (ValueError, x509.InvalidVersion) as e:
             raise ssl.SSLError(f'the client certificate cannot be read: {e}') from None
 

@@ -14,7 +14,7 @@ from kingress.routing import paths, variables
 from kingress.routing.filters import replace_trusted
 from kingress.routing.messages import ClientCertificate, Filter, Request, Response, Verifier, answer
 
-NGINX_MODES = 'on', 'off', 'optional', 'optional_no_ca'
+VERIFY_CLIENT_MODES = 'on', 'off', 'optional', 'optional_no_ca'
 ANY_CLIENT_MODE = 'any'
 """The mode that admits every client, whatever is wrong with its certificate."""
 UNKNOWN_AUTHORITY = frozenset(
@@ -31,7 +31,9 @@ _HEADERS = b'ssl-client-verify', b'ssl-client-subject-dn', b'ssl-client-issuer-d
 _ATTRIBUTES = {x509.NameOID.EMAIL_ADDRESS: 'emailAddress', x509.NameOID.SERIAL_NUMBER: 'serialNumber'}
 
 
-def described(verifier: Verifier, presented: x509.Certificate | None, errors: Sequence[str]) -> ClientCertificate:
+def handshake_result(
+    verifier: Verifier, presented: x509.Certificate | None, errors: Sequence[str]
+) -> ClientCertificate:
     """The result of a handshake. Raises ValueError."""
     if presented is None:
         return ClientCertificate(verifier)

@@ -17,7 +17,7 @@ from kclient.informer import Informer, strip_managed_fields
 from kcore.contracts import revocation
 from kcore.contracts.balancer import LOWEST_PORT_ANNOTATION, RESERVED_ANNOTATION
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, PORT
-from kcore.contracts.clusterset import CARRIER_ANNOTATION
+from kcore.contracts.clusterset import CLUSTERSET_ADDRESS_ANNOTATION
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.pace import KUBERNETES_PACE, SERVICE
 from kcore.contracts.private import PublishedPort, api_address
@@ -220,7 +220,7 @@ class ServiceNetwork:
         port = split_address(config.listen)[1]
         if config.tls_cert and client.config.client_cert and port:
             address = keeper.address, port + PORT_OFFSET
-            keeper.annotations[CARRIER_ANNOTATION] = join_address(*address)
+            keeper.annotations[CLUSTERSET_ADDRESS_ANNOTATION] = join_address(*address)
             self._links.append(
                 ClusterSet(config, client, address, slices=self._slices, is_pod=pool.__contains__, warn=warn)
             )

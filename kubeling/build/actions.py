@@ -142,7 +142,7 @@ def run(scope: Scope) -> Run:
     mounts = tuple(_mount(scope, text) for text in instruction.flags.get('mount', ()))
     argv = tuple(scope.command(arguments))
     user = config.get('User', '')
-    platform = str(Platform.named_in(scope.stage.document))
+    platform = str(Platform.from_document(scope.stage.document))
     return Run(
         argv, dict(scope.stage.variables), user, scope.path('.'), mounts, cast('Network', network), script, platform
     )

@@ -152,7 +152,8 @@ def copied(cache: BuildCache, found: Sequence[ArchivedImage], platform: Platform
 
 def _best(found: Sequence[ArchivedImage], platform: Platform) -> ArchivedImage:
     named = [
-        (Platform.named_in(manifests.decode_document(image.config_text, 'configuration')), image) for image in found
+        (Platform.from_document(manifests.decode_document(image.config_text, 'configuration')), image)
+        for image in found
     ]
     return platform.best(named) or manifests.best_for_platform(
         ((image.platform, image) for image in found), platform.architecture

@@ -70,7 +70,7 @@ class Inputs:
         if self._registries.always_pull:
             return self._pull(name, platform)
         own = images.find(self._cache, name)
-        if own and platform.runs(Platform.named_in(own.document)):
+        if own and platform.runs(Platform.from_document(own.document)):
             return own
         known = images.find(self._cache, name, platform)
         if known is None:

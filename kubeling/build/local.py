@@ -168,6 +168,6 @@ class LocalImages:
 
 
 def _check_platform(image: Image, wanted: str) -> None:
-    actual = Platform.named_in(image.document)
+    actual = Platform.from_document(image.document)
     if wanted and not Platform.parse(wanted, Platform.own()).runs(actual):
         raise BuildError(f'the image is for {actual}, and not for {wanted}')

@@ -53,7 +53,7 @@ class Platform(NamedTuple):
         raise BuildError(f'the platform {text[:80]} is not supported; name a single one, such as linux/arm64')
 
     @classmethod
-    def named_in(cls, document: Obj) -> Platform:
+    def from_document(cls, document: Obj) -> Platform:
         """The platform of an image's configuration, or of the `platform` in an entry of an index."""
         is_linux = str(document.get('os') or 'linux').lower() == 'linux'
         processor = str(document.get('architecture') or '') if is_linux else 'unknown'

@@ -282,6 +282,6 @@ async def _resolve(repository: Repository, name: Reference, platform: Platform) 
     if name.digest not in {'', digest}:
         raise ImageError(f'the manifest is {digest} instead of {name.digest}')
     entries = manifests.entries(manifests.decode_document(text, 'manifest'))
-    chosen = platform.best((Platform.named_in(manifests.object_at(entry, 'platform')), entry) for entry in entries)
+    chosen = platform.best((Platform.from_document(manifests.object_at(entry, 'platform')), entry) for entry in entries)
     pinned = replace(name, digest=Descriptor.of(chosen).digest if chosen else digest)
     return replace(await resolve(_ReadAhead(repository, text), pinned, platform.architecture), digest=digest)

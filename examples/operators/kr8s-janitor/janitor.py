@@ -9,7 +9,7 @@ import kr8s.asyncio
 from kr8s.asyncio.objects import Namespace
 
 TTL = 'example.com/ttl-hours'
-SWEEP_S = 1800
+CHECK_INTERVAL_S = 1800
 API_ERRORS = (kr8s.ServerError, kr8s.APITimeoutError, httpx.TransportError)
 log = logging.getLogger('janitor')
 
@@ -23,7 +23,7 @@ async def main() -> None:
                     await delete(namespace)
         except API_ERRORS as error:
             log.warning('cannot list namespaces: %s', error)
-        await asyncio.sleep(SWEEP_S)
+        await asyncio.sleep(CHECK_INTERVAL_S)
 
 
 def expired(namespace: Namespace, now: datetime) -> bool:

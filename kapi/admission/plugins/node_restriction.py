@@ -21,7 +21,7 @@ from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, annotations_of, labels_of, spec_of, status_of
-from kcore.meta.podrefs import api_reference, named_in
+from kcore.meta.podrefs import api_reference, objects_used_by
 
 OWN_PODS = 'pods with spec.nodeName set to itself'
 KUBELET_SIGNERS = ('kubernetes.io/kube-apiserver-client-kubelet', 'kubernetes.io/kubelet-serving')
@@ -149,7 +149,7 @@ class NodeRestriction(Plugin):
 
 def _reference_in_1_33(spec: Obj) -> str:
     """The first kind of object that a pod refers to, of the fewer kinds that Kubernetes 1.33 looks for."""
-    named = {resource for resource, _ in named_in(spec, '')}
+    named = {resource for resource, _ in objects_used_by(spec, '')}
     volumes = spec.get('volumes') or ()
     projections = [source for volume in volumes for source in (volume.get('projected') or {}).get('sources') or ()]
     found = {

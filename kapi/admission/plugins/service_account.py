@@ -14,7 +14,7 @@ from kapi.registry.metadata import generated_name
 from kapi.storage.cache import Cache
 from kcore.env import Env
 from kcore.meta.objects import Obj, annotations_of, get_path, name_of
-from kcore.meta.podrefs import named_in
+from kcore.meta.podrefs import objects_used_by
 
 DEFAULT = 'default'
 MOUNT_PATH = '/var/run/secrets/kubernetes.io/serviceaccount'
@@ -121,7 +121,7 @@ def _check_mirror(a: Attributes, spec: Obj) -> None:
     """Refuse a mirror pod that refers to API objects, because its containers run without the API."""
     if spec.get('serviceAccountName'):
         raise a.forbidden('a mirror pod may not reference service accounts')
-    if any(resource == 'secrets' and name for resource, name in named_in(spec, a.name)):
+    if any(resource == 'secrets' and name for resource, name in objects_used_by(spec, a.name)):
         raise a.forbidden('a mirror pod may not reference secrets')
     projected = [s for v in spec.get('volumes') or () for s in get_path(v, 'projected.sources') or ()]
     if any('serviceAccountToken' in s for s in projected):

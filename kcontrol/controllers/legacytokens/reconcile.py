@@ -21,7 +21,7 @@ from kcore.contracts.tokensecrets import (
 )
 from kcore.meta.gvk import CONFIGMAPS, PODS, SECRETS, SERVICEACCOUNTS
 from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_of, spec_of
-from kcore.meta.podrefs import named_in
+from kcore.meta.podrefs import objects_used_by
 
 log = structlog.get_logger('kcontrol.legacytokens')
 
@@ -59,7 +59,7 @@ async def sweep(c: Ctx) -> None:
 
 
 def _mounted(pods: Iterable[Obj]) -> set[str]:
-    found = (ref for pod in pods for ref in named_in(spec_of(pod), name_of(pod)))
+    found = (ref for pod in pods for ref in objects_used_by(spec_of(pod), name_of(pod)))
     return {name for resource, name in found if resource == 'secrets'}
 
 

@@ -121,7 +121,7 @@ def cause(revision: Obj) -> str:
     return str(_notes(revision).get(CAUSE, ''))
 
 
-def described(revision: Obj, *, with_cause: bool = False) -> str:
+def describe_template(revision: Obj, *, with_cause: bool = False) -> str:
     """The description of a revision's pod template."""
     template = _template(revision)
     page = Page()

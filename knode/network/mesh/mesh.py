@@ -8,7 +8,7 @@ from functools import partial
 
 from kclient.api import Client
 from kclient.informer import Informer
-from kcore.contracts.machines import CARRIER_ANNOTATION, NETWORK_ANNOTATION
+from kcore.contracts.machines import MESH_ADDRESS_ANNOTATION, NETWORK_ANNOTATION
 from kcore.env import Env
 from kcore.ip import IPV4_LOOPBACK, covers, ip_ranges, join_address, split_address, within
 from kcore.meta.objects import Obj, namespace_of, uid_of
@@ -82,7 +82,7 @@ class Mesh(Links):
         self._is_traced_node = networks.node is None and bool(pool.private)
         if self._is_traced_node:
             services.on_change(partial(self._offer_declared, self._node_ports))
-        keeper.annotations[CARRIER_ANNOTATION] = join_address(*self._address)
+        keeper.annotations[MESH_ADDRESS_ANNOTATION] = join_address(*self._address)
 
     def _on_node(self, old: Obj | None, new: Obj | None) -> None:
         if old is None or new is None or peer_of(old, self._carried) != peer_of(new, self._carried):

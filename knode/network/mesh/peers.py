@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from kcore.contracts.machines import CARRIER_ANNOTATION, NETWORK_ANNOTATION, ROLE_LABEL
+from kcore.contracts.machines import MESH_ADDRESS_ANNOTATION, NETWORK_ANNOTATION, ROLE_LABEL
 from kcore.contracts.private import machine_address
 from kcore.ip import FAMILIES, IPV4, IPV4_LOOPBACK, IPRange, covers, family_of, ip_range, split_address
 from kcore.meta.addresses import pod_cidrs
@@ -47,7 +47,9 @@ def peer_of(node: Obj, carried: Sequence[IPRange] = (IPV4_LOOPBACK,)) -> Peer | 
     try:
         pods, *secondary = (one for one in map(ip_range, pod_cidrs(node)) if any(covers(c, one) for c in carried))
         host, port = (
-            split_address(notes[CARRIER_ANNOTATION]) if CARRIER_ANNOTATION in notes else (machine_address(node), 0)
+            split_address(notes[MESH_ADDRESS_ANNOTATION])
+            if MESH_ADDRESS_ANNOTATION in notes
+            else (machine_address(node), 0)
         )
         address = str(IPV4.address(host))
     except ValueError:

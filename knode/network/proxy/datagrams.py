@@ -16,7 +16,7 @@ from knode.network.proxy.first_datagrams import FirstDatagrams
 from knode.network.proxy.model import Address, Frontend
 from knode.network.proxy.route import Route
 from knode.network.proxy.sockets import Then
-from knode.network.proxy.udp import DATAGRAMS_MAX, SWEEP_S, UdpPort
+from knode.network.proxy.udp import DATAGRAMS_MAX, SILENT_FLOW_CHECK_S, UdpPort
 from knode.network.proxy.work import Work
 
 _ADDRESSES = {IPV4.domain: struct.Struct('>2xH4s8x'), IPV6.domain: struct.Struct('>2xH4x16s4x')}
@@ -45,7 +45,7 @@ class Datagrams:
         self._ports: defaultdict[Address, dict[Address, UdpPort | FirstDatagrams]] = defaultdict(dict)
         """The port of each flow, by server and then client; while its socket is being created, its datagrams."""
         self._watcher = watch_readable(listener, self._readable)
-        self._sweep = work.loop.call_later(SWEEP_S, self._end_silent)
+        self._sweep = work.loop.call_later(SILENT_FLOW_CHECK_S, self._end_silent)
 
     def close(self) -> None:
         self._sweep.cancel()
@@ -119,4 +119,4 @@ class Datagrams:
                     port.close()
             if not ports:
                 del self._ports[server]
-        self._sweep = self._work.loop.call_later(SWEEP_S, self._end_silent)
+        self._sweep = self._work.loop.call_later(SILENT_FLOW_CHECK_S, self._end_silent)

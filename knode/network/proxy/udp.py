@@ -19,7 +19,7 @@ from knode.network.proxy.work import Work
 
 IDLE_S = 30.0
 """A flow ends when neither side has sent anything for that long."""
-SWEEP_S = 10.0
+SILENT_FLOW_CHECK_S = 10.0
 DATAGRAMS_MAX = 64
 """Datagrams taken from one socket before others have their turn."""
 
@@ -34,7 +34,7 @@ class UdpPort:
         self._sock = sock or work.listeners.udp(address)
         self._flows: dict[Address, Flow] = {}
         self._watcher = watch_readable(self._sock, self._readable)
-        self._sweep = work.loop.call_later(SWEEP_S, self._end_silent)
+        self._sweep = work.loop.call_later(SILENT_FLOW_CHECK_S, self._end_silent)
         self._sweep.cancel()
 
     def follow(self, route: Route) -> None:
@@ -94,7 +94,7 @@ class UdpPort:
             work.refused += 1
             return None
         if not self._flows:
-            self._sweep = work.loop.call_later(SWEEP_S, self._end_silent)
+            self._sweep = work.loop.call_later(SILENT_FLOW_CHECK_S, self._end_silent)
         work.flows += 1
         return flow
 
@@ -114,7 +114,7 @@ class UdpPort:
         for flow in [f for f in self._flows.values() if f.seen < before]:
             self.drop(flow)
         if self._flows:
-            self._sweep = self._work.loop.call_later(SWEEP_S, self._end_silent)
+            self._sweep = self._work.loop.call_later(SILENT_FLOW_CHECK_S, self._end_silent)
 
 
 class Origin(Protocol):

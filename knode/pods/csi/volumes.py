@@ -47,7 +47,7 @@ DATA_FILE = 'vol_data.json'
 CALL_TIMEOUT_S = 120.0
 ATTACH_PATIENCE_S = 15.0
 ATTACH_POLL_S = 0.25
-SWEEP_S = 2.0
+RELEASE_INTERVAL_S = 2.0
 RESOURCE_EXHAUSTED = 8
 """The gRPC code in a VolumeAttachment whose node can have no more volumes."""
 
@@ -268,7 +268,7 @@ class CsiVolumes:
                 await self._report()
             except ClientError as e:
                 log.warning('volumes in use not reported', err=f'{type(e).__name__}: {e}')
-            await routine.sleep(SWEEP_S)
+            await routine.sleep(RELEASE_INTERVAL_S)
 
     def report_again(self) -> None:
         """Let the next sweep report the volumes in use. A store that has gone back may have lost the last report."""

@@ -17,7 +17,7 @@ from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.volumes import claims, held
 from knode.pods.volumes.types.empty_dir import in_memory
-from knode.pods.volumes.types.volume import named_in
+from knode.pods.volumes.types.volume import volumes_used_as
 from knode.runtime.disk import disk_usage
 
 KEPT_S = 60.0
@@ -112,7 +112,7 @@ def _target(state: PodState) -> _Target:
     shim = state.handle.pid if state.handle is not None and state.sandbox else 0
     pod = state.pod
     spec = state.pod['spec']
-    raw = named_in(pod, 'volumeDevices')  # they have no file system to measure
+    raw = volumes_used_as(pod, 'volumeDevices')  # they have no file system to measure
     wanted = {v['name']: claims.name_of(pod, v) for v in spec.get('volumes') or () if v['name'] not in raw}
     return _Target(state.uid, state.paths.root, spec, shim, memory, {v: c for v, c in wanted.items() if c})
 

@@ -34,7 +34,7 @@ from knode.pods.volumes.filesystems import FileSystem
 from knode.pods.volumes.mountable import CONTENT_KINDS
 from knode.pods.volumes.tokens import Tokens
 from knode.pods.volumes.types.table import TYPES
-from knode.pods.volumes.types.volume import Volume, named_in
+from knode.pods.volumes.types.volume import Volume, volumes_used_as
 from knode.pods.watches import Ref
 
 log = structlog.get_logger('knode.volumes')
@@ -83,7 +83,7 @@ class Volumes:
     async def set_up(self, pod: Obj) -> None:
         """Set up the pod's volumes; idempotent. Raises VolumeError with the FailedMount event's text."""
         used = _used(pod)
-        devices = named_in(pod, 'volumeDevices')
+        devices = volumes_used_as(pod, 'volumeDevices')
         await self._leave_view()  # it may still hold the disks and the memory of the previous sandbox
         await self._update_view()  # a host path may lie in it
         async with self._writing:
@@ -360,7 +360,7 @@ class Volumes:
 
 
 def _used(pod: Obj) -> set[str]:
-    return named_in(pod, 'volumeMounts', 'volumeDevices')
+    return volumes_used_as(pod, 'volumeMounts', 'volumeDevices')
 
 
 def _failure(name: str, error: Exception) -> str:

@@ -30,7 +30,7 @@ from knode.node.errors import NodeError, VolumeError
 from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.volumes import claims, mount_options, sharing
-from knode.pods.volumes.types.volume import named_in
+from knode.pods.volumes.types.volume import volumes_used_as
 from knode.runtime.driver import Mount
 from knode.runtime.kubelet_paths import KUBELET_PODS
 
@@ -191,7 +191,7 @@ class VolumeView:
 
 def _set_up_volumes(state: PodState) -> set[str]:
     """The names of the volumes that containers use and that exist. An ephemeral container can add one."""
-    used = named_in(state.pod, 'volumeMounts', 'volumeDevices')
+    used = volumes_used_as(state.pod, 'volumeMounts', 'volumeDevices')
     return {name for name in used if os.path.lexists(state.paths.volumes / name)}
 
 

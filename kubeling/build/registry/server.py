@@ -26,7 +26,7 @@ from kubeling.build.registry.uploads import Uploads
 
 log = structlog.get_logger('kctl.registry')
 
-SWEEP_S = 600.0
+BLOB_CLEANUP_INTERVAL_S = 600.0
 SHUTDOWN_S = 1.0
 
 
@@ -57,7 +57,7 @@ async def run(config: RegistryConfig, env: Env, ready: Ready) -> None:
                     log.info('unused blobs removed', count=removed)
             except OSError as e:
                 log.warning('unused blobs not removed', err=str(e))
-            await asyncio.sleep(SWEEP_S)
+            await asyncio.sleep(BLOB_CLEANUP_INTERVAL_S)
 
 
 @asynccontextmanager

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
-from kcore.contracts.gaps import COLLECTION_VARIABLE, REFUSED_VARIABLE, Gap
+from kcore.contracts.gaps import GAP_DIRECTORY_VARIABLE, REFUSED_VARIABLE, Gap
 from kcore.env import Env
 from kcore.folders import user_folder
 from kubeling import gaps
@@ -47,7 +47,7 @@ def strictness(accepted: frozenset[Gap]) -> str:
     """Create a collection of gaps, and return the command that makes the shell's new clusters strict."""
     os.environ.pop(REFUSED_VARIABLE, None)  # this call replaces an earlier one, and may accept more
     variables = gaps.GapPolicy(is_strict=True, accepted=accepted).variables()
-    variables[COLLECTION_VARIABLE] = str(gaps.new_collection())
+    variables[GAP_DIRECTORY_VARIABLE] = str(gaps.new_collection())
     return shlex.join(['export', *(f'{name}={value}' for name, value in variables.items())])
 
 

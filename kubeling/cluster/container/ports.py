@@ -1,4 +1,7 @@
-"""The ports that the engine publishes for a cluster. Each has the same loopback address inside and outside."""
+"""The ports that Docker or Podman publishes for a cluster in a container.
+
+Each has the same loopback address inside and outside.
+"""
 
 import errno
 import socket
@@ -22,7 +25,7 @@ class Port(NamedTuple):
     protocol: str = 'tcp'
 
     def is_taken(self) -> bool:
-        """Whether a program of this machine has the port. The engine may bind a low port that this user may not."""
+        """Whether a program of this machine has the port. Docker may bind a low port that this user may not."""
         with socket.socket(type=socket.SOCK_DGRAM if self.protocol == 'udp' else socket.SOCK_STREAM) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, self.protocol == 'tcp')
             try:

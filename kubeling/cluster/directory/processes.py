@@ -51,10 +51,10 @@ def _names_of(folder: Path) -> list[str]:
 
 def running_process(layout: Layout, component: str, env: Env) -> psutil.Process | None:
     """The live process of a component."""
-    return named_in(layout.pid_file(component), env)
+    return process_of_pid_file(layout.pid_file(component), env)
 
 
-def named_in(pid_file: Path, env: Env) -> psutil.Process | None:
+def process_of_pid_file(pid_file: Path, env: Env) -> psutil.Process | None:
     """The live process that a pid file names. A copy of a pid file names none."""
     try:
         text = env.disk.read(pid_file)

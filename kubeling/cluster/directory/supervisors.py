@@ -21,8 +21,8 @@ from kubeling.cluster.directory.processes import (
     STOPPING,
     SUPERVISOR_PID_FILE,
     name_oneself,
-    named_in,
     pid_file_content,
+    process_of_pid_file,
     running_process,
 )
 from kubeling.cluster.settings.layout import Layout
@@ -56,7 +56,7 @@ class Running:
             if not env.disk.exists(place / 'cluster.json'):
                 return True
         if sys.platform != 'linux':
-            return named_in(_stop_note(self.data, self.name), env) == self.process
+            return process_of_pid_file(_stop_note(self.data, self.name), env) == self.process
         try:
             return self.process.name() == STOPPING
         except psutil.NoSuchProcess:

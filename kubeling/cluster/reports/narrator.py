@@ -1,4 +1,7 @@
-"""Observes a cluster, and prints to a terminal what `narration` makes of it."""
+"""Watches a running cluster, and prints a line when a part's health, the leader, a node or a pod's place changes.
+
+This module only observes. A story (`HealthStory`, `ClusterStory`) remembers the last state, and words each change.
+"""
 
 import asyncio
 import contextlib
@@ -23,7 +26,7 @@ from kubeling.cluster.settings.layout import Layout
 CHECK_S = 3.0
 """The pause between two checks of a part, which are much of an idle cluster's work.
 
-With the patience of a check, a frozen part is named within 9 s.
+A check gives up after 6 s without an answer, so a frozen part is named within 9 s.
 """
 MOVES_S = 0.5
 """The interval at which the pods that have moved are reported."""

@@ -4,7 +4,7 @@ from xml.etree.ElementTree import Element, indent, tostring
 
 from kubeling.finder.report import text
 from kubeling.finder.report.markup import add
-from kubeling.finder.report.summary import Report, described
+from kubeling.finder.report.summary import Report, fault_and_step
 
 _COUNTED_TAGS = {'tests': 'testcase', 'failures': 'failure', 'errors': 'error', 'skipped': 'skipped'}
 
@@ -24,7 +24,7 @@ def render(report: Report) -> str:
     for trial in (*result.variations, *result.trials):
         if trial.outcome == 'alarm' or (trial.field and trial.outcome == 'not tried'):  # a schema may have thousands
             continue
-        case = add(suite, 'testcase', classname=f'faults.{trial.kind or "none"}', name=described(trial))
+        case = add(suite, 'testcase', classname=f'faults.{trial.kind or "none"}', name=fault_and_step(trial))
         if trial.blocker:
             add(case, 'error', trial.blocker, message=trial.outcome)
         elif trial.outcome != 'passed':

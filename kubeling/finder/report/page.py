@@ -8,7 +8,7 @@ from xml.etree.ElementTree import Element, tostring
 
 from kubeling.finder.judging.masks import Mask
 from kubeling.finder.report.markup import add
-from kubeling.finder.report.summary import Report, described
+from kubeling.finder.report.summary import Report, fault_and_step
 from kubeling.finder.results import Entry, Finding, Trial
 
 ENTRIES_MAX = 1_000
@@ -66,7 +66,7 @@ def render(report: Report) -> str:
 
 def _add_finding(section: Element, report: Report, finding: Finding) -> None:
     add(section, 'h2', report.heading(finding))
-    faults = [described(trial) for trial in finding.trials]
+    faults = [fault_and_step(trial) for trial in finding.trials]
     _add_list(section, 'Accepted because', [report.accepted.get(report.accepted_as(finding), '')])
     _add_list(section, 'Fault', faults[:1])
     _add_list(section, 'Further effects', finding.effects)

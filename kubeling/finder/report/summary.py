@@ -173,7 +173,7 @@ class Report:
         return shlex.join(words)
 
 
-def described(trial: Trial) -> str:
+def fault_and_step(trial: Trial) -> str:
     if trial.step.startswith('after '):
         return f'{trial.fault}, after the step "{trial.step.removeprefix("after ")}"'
     return f'{trial.fault}, in the step "{trial.step}"' if trial.step else trial.fault

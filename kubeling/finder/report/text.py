@@ -4,7 +4,7 @@ import textwrap
 from collections.abc import Iterator, Sequence
 
 from kubeling.finder.report.printable import printable
-from kubeling.finder.report.summary import Report, described
+from kubeling.finder.report.summary import Report, fault_and_step
 from kubeling.finder.results import Entry, Finding, Verdict
 from kubeling.text.columns import aligned
 
@@ -32,7 +32,7 @@ def _paragraphs(report: Report) -> Iterator[str]:
         header, *rows = report.coverage()
         yield aligned([[name.upper() for name in header], *rows]).rstrip()
     for outcome, title in (('error', 'Runs that broke off'), ('unconfirmed', 'Alarms that a second run did not show')):
-        lines = _first([f'{described(trial)}: {trial.detail}' for trial in report.with_outcome(outcome)])
+        lines = _first([f'{fault_and_step(trial)}: {trial.detail}' for trial in report.with_outcome(outcome)])
         if lines:
             yield '\n  '.join([f'{title}:', *lines])
     if report.blocked and not report.is_replay:
@@ -66,12 +66,12 @@ def _tried(report: Report) -> Iterator[str]:
 def evidence(report: Report, finding: Finding) -> str:
     """One finding, with what is needed to understand and repeat it."""
     sections = {
-        'Fault': [described(trial) for trial in finding.trials[:1]],
+        'Fault': [fault_and_step(trial) for trial in finding.trials[:1]],
         'Effects': _first(finding.effects),
         'Difference': [_shortened(finding.first_difference)],
         'Causes': [_shortened(_line(entry)) for entry in finding.causes],
         'Log': [f'| {_shortened(line)}' for line in finding.log[-LOG_LINES_MAX:]],
-        'Also after': _first([described(trial) for trial in finding.trials[1:]]),
+        'Also after': _first([fault_and_step(trial) for trial in finding.trials[1:]]),
         'Replay': [report.replay_command(finding)],
     }
     lines = [report.heading(finding)]

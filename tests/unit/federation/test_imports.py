@@ -11,7 +11,7 @@ from kclient.store import Store
 from kcontrol.federation.hub import Hub
 from kcontrol.federation.imports import ROSTERS, Imports
 from kcontrol.federation.model import Ref
-from kcore.contracts.clusterset import CARRIER_ANNOTATION, ROSTER_ANNOTATION, SOURCE_LABEL, AgentRoster
+from kcore.contracts.clusterset import CLUSTERSET_ADDRESS_ANNOTATION, ROSTER_ANNOTATION, SOURCE_LABEL, AgentRoster
 from kcore.contracts.federation import EXPORTS, IMPORTS
 from kcore.contracts.private import MACHINE_ANNOTATION
 from kcore.env import Env
@@ -70,7 +70,7 @@ class Member:
         self.own[ENDPOINTSLICES] = [piece, piece | {'metadata': metadata | {'name': 'v6'}, 'addressType': 'IPv6'}]
 
     def run_agent(self, mapped):
-        metadata = {'name': 'n1', 'annotations': {CARRIER_ANNOTATION: '127.0.0.1:7000'}}
+        metadata = {'name': 'n1', 'annotations': {CLUSTERSET_ADDRESS_ANNOTATION: '127.0.0.1:7000'}}
         self.own[NODES] = [{'metadata': metadata, 'spec': {'podCIDR': '127.64.0.0/24'}}]
         self.own[CONFIGMAPS] = [
             {'metadata': {'name': 'kube-root-ca.crt', 'namespace': 'kube-system'}, 'data': {'ca.crt': 'PEM'}}

@@ -15,7 +15,7 @@ from knode.pods.volumes.types.empty_dir import empty_dir
 from knode.pods.volumes.types.host_path import mount, of_machine
 from knode.pods.volumes.types.local import directory, local
 from knode.pods.volumes.types.nfs import nfs
-from knode.pods.volumes.types.volume import Volume, named_in
+from knode.pods.volumes.types.volume import Volume, volumes_used_as
 
 
 async def claim(volume: Volume) -> None:
@@ -46,7 +46,7 @@ def _note_group(state: PodState, group: int | None) -> None:
 def _check_mode(volume: Volume, persistent: Obj) -> None:
     name = volume.spec['name']
     mode, field = ('Block', 'volumeMounts') if claims.is_block(persistent) else ('Filesystem', 'volumeDevices')
-    if name in named_in(volume.pod, field):
+    if name in volumes_used_as(volume.pod, field):
         raise ClaimError(f'volume {name} has volumeMode {mode}, but is specified in {field}')
     if claims.is_block(persistent) and 'hostPath' in persistent['spec']:
         raise VolumeError(f'persistent volume "{name_of(persistent)}": a hostPath cannot have volumeMode Block')
@@ -69,7 +69,7 @@ def _uses(state: PodState, namespace: str, name: str) -> bool:
     if not state.sandbox:
         return name in state.exclusive_claims
     # An earlier agent may have started this pod, so only its spec tells what it has mounted.
-    used = named_in(pod, 'volumeMounts', 'volumeDevices')
+    used = volumes_used_as(pod, 'volumeMounts', 'volumeDevices')
     return any(claims.name_of(pod, one) == name for one in pod['spec'].get('volumes') or () if one['name'] in used)
 
 

@@ -19,7 +19,7 @@ from knode.localvolumes.store import run_operations
 from knode.node.errors import VolumeError
 from knode.pods.state import PodState
 from knode.pods.volumes import claims
-from knode.pods.volumes.types.volume import Volume, named_in
+from knode.pods.volumes.types.volume import Volume, volumes_used_as
 
 if TYPE_CHECKING:
     from knode.runtime.node_root import OpenedPath
@@ -70,7 +70,7 @@ def _has(other: PodState, volume: Volume, target: Path) -> bool:
     wanted = namespace_of(volume.pod), claims.name_of(volume.pod, volume.spec)
     for spec in other.pod['spec'].get('volumes') or ():
         claim = claims.name_of(other.pod, spec)
-        if not claim or spec['name'] not in named_in(other.pod, 'volumeMounts'):
+        if not claim or spec['name'] not in volumes_used_as(other.pod, 'volumeMounts'):
             continue
         path = other.paths.volumes / spec['name']
         if path.is_symlink() and path.readlink() == target:

@@ -17,7 +17,7 @@ from knode.pods.volumes.filesystems import FileSystem
 from knode.pods.volumes.tokens import Tokens
 
 
-def named_in(pod: Obj, *fields: str) -> set[str]:
+def volumes_used_as(pod: Obj, *fields: str) -> set[str]:
     """The volumes that the pod's containers name in these lists: `volumeMounts` or `volumeDevices`."""
     lists = (c.get(field) or () for c, _ in containers_of(pod['spec']) for field in fields)
     return {entry['name'] for entries in lists for entry in entries}

@@ -82,7 +82,7 @@ class Registry:
         return self._name_file.exists()
 
     def process(self, env: Env) -> psutil.Process | None:
-        return processes.named_in(self.folder / 'pid', env)
+        return processes.process_of_pid_file(self.folder / 'pid', env)
 
     def create(self, env: Env) -> None:
         """Record and start a new registry. One that fails to start leaves nothing."""

@@ -297,7 +297,7 @@ async def test_idle_flows_end_and_beyond_the_limit_the_longest_idle_one_ends(pro
     from knode.network.proxy import udp
 
     await serve(10)
-    monkeypatch.setattr(udp, 'SWEEP_S', 0.01)
+    monkeypatch.setattr(udp, 'SILENT_FLOW_CHECK_S', 0.01)
     proxy.work.flows_max = 1
     proxy.set(to(10, frontends=(UDP,)))
     with datagrams() as one, datagrams() as two:
