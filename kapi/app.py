@@ -25,7 +25,7 @@ from kapi.storage.base import Storage, StorageError, StorageUnavailable
 from kapi.storage.encryption import KEYS_LOOK_S, EncryptedStorage, with_encryption
 from kapi.storage.urls import open_storage
 from kcore import tasks
-from kcore.env import Env, aiohttp_internals
+from kcore.env import Env
 from kcore.features.choice import ReleaseChoice, RequestedChoice, load
 from kcore.features.gates import Gates
 from kcore.ip import join_address, split_address
@@ -155,10 +155,6 @@ async def _keep_sealed(storage: EncryptedStorage) -> NoReturn:
 async def _serve(server: ApiServer, tls: ssl.SSLContext, ready: Ready) -> ReleaseChoice:
     config = server.config
     low_level = Listener(server.handle, turns=server.fairness.loop_budget)
-    if not aiohttp_internals.ALLOWED:
-        log.info(
-            'shortcuts were turned off, since they need a tested aiohttp', tested=aiohttp_internals.TESTED_RELEASES
-        )
     runner = web.ServerRunner(low_level, access_log=None, shutdown_timeout=SHUTDOWN_S)
     await runner.setup()
     host, port = split_address(config.listen)

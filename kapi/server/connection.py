@@ -1,6 +1,7 @@
-"""One HTTP/1.1 connection of the API server, on any release of aiohttp."""
+"""One HTTP/1.1 connection of the API server. aiohttp loops over its requests, with a task for each."""
 
 import asyncio
+import contextlib
 from collections.abc import Awaitable, Callable
 from typing import Any, cast
 
@@ -8,6 +9,7 @@ import structlog
 from aiohttp import web
 
 from kapi.flow.turns import FlowReadLimiter
+from kcore import tasks
 from kcore.network.request_heads import BoundedConnection
 from kcore.network.served_request import HttpRequest
 
@@ -25,13 +27,28 @@ HELD_BYTES_MAX = 64 * 1024
 """The most unparsed bytes that are held for a request. Beyond this, the socket is not read."""
 
 
+class _Sent(web.StreamResponse):
+    """What aiohttp gets in place of a response that the connection has written itself."""
+
+    @property
+    def keep_alive(self) -> bool:
+        return True
+
+    async def prepare(self, request: web.BaseRequest) -> None:
+        pass
+
+    async def write_eof(self, data: bytes = b'') -> None:
+        pass
+
+
+_SENT = _Sent()
+
+
 class Connection(BoundedConnection):
     """aiohttp's protocol, extended to track how long a request's headers have been arriving.
 
     It also holds a new request unparsed while its flow has had its share of the event-loop turn.
     """
-
-    __slots__ = '_held', '_multiplex', '_reads', '_serve', 'flow', 'head_since', 'is_full', 'on_left'
 
     def __init__(
         self,
@@ -48,6 +65,10 @@ class Connection(BoundedConnection):
         self._multiplex = multiplex
         self._reads = reads
         self._held = b''
+        self._has_started = False
+        self._last_handler: asyncio.Task[object] | None = None
+        self._is_next_queued = False
+        """Whether the next request came before the connection waited for it."""
         self.is_full = False
         """Whether the client is so far behind that no more should be written."""
         self.on_left: Callable[[], None] | None = None
@@ -104,17 +125,40 @@ class Connection(BoundedConnection):
         self._parse(held)
 
     def _parse(self, data: bytes) -> None:
+        is_waiting = self._last_handler.done() if self._last_handler else self._has_started
+        if not is_waiting and self.body.is_eof():
+            self._is_next_queued = True
         super().data_received(data)
 
-    async def serve(self, request: web.BaseRequest) -> WireResponse:
-        """Run the server's handler for a request of this connection."""
+    async def start(self) -> None:
+        self._has_started = True
+        with tasks.inlined_subtasks(awaited=True):
+            await super().start()
+
+    async def respond(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Run the server's handler for a request, in the task that aiohttp has started for it."""
+        self._last_handler = asyncio.current_task()
+        if self._is_next_queued:
+            await asyncio.sleep(0)  # pipelined requests take turns with other connections
+            self._is_next_queued = False
         self.head_since = None
         self.begin_request(request)
         try:
-            return await self._serve(request)
+            answer = await self._serve(request)
+        except ConnectionResetError:  # aiohttp would log it as an error of the server
+            self.abort('its client left')
+            return web.Response()  # aiohttp needs a response, and drops it
         finally:
             self.on_left = None
             self.end_request()
+        if not isinstance(answer, bytes):
+            return answer
+        if self.transport is not None:
+            self.transport.write(answer)
+            if self.is_full:
+                with contextlib.suppress(ConnectionError):  # the client left, which aiohttp knows
+                    await request.writer.drain()
+        return _SENT
 
     def abort(self, why: str) -> None:
         if self.transport is not None:

@@ -19,10 +19,8 @@ from aiohttp import web
 from kapi.flow.turns import LoopBudget
 from kapi.server.connection import Connection, Serve
 from kapi.server.http2 import Http2Connection, Shared
-from kapi.server.public_connection import PublicConnection, serve_on_its_connection
-from kapi.server.quick_connection import QuickConnection
 from kcore import routine, tasks
-from kcore.env import accepting, aiohttp_internals, common_port
+from kcore.env import accepting, common_port
 from kcore.env.net import Acceptor, Incoming, Network
 from kcore.network.request_heads import HEAD_BYTES_MAX
 
@@ -50,6 +48,12 @@ SWEEPS = 6
 """How many times per `REQUEST_S` the connections are checked for overdue heads."""
 
 
+async def _serve_on_its_connection(request: web.BaseRequest) -> web.StreamResponse:
+    connection = request.protocol
+    assert isinstance(connection, Connection)
+    return await connection.respond(request)
+
+
 class Listener(web.Server):
     """aiohttp's low-level server with this module's limits. Given a `LoopBudget`, it parses requests in turns."""
 
@@ -62,7 +66,7 @@ class Listener(web.Server):
         request_s: float = REQUEST_S,
         keepalive_timeout: float = KEEPALIVE_S,
     ) -> None:
-        super().__init__(serve_on_its_connection)
+        super().__init__(_serve_on_its_connection)
         self._keepalive_s = keepalive_timeout
         self._http1_at_most = 0
         """An upper bound of the HTTP/1.1 connections. aiohttp tells their number only by copying the list of all."""
@@ -74,8 +78,7 @@ class Listener(web.Server):
         self._sweeping: routine.Timer | None = None
 
     def __call__(self) -> Connection:
-        kind = QuickConnection if aiohttp_internals.ALLOWED else PublicConnection
-        return kind(
+        return Connection(
             self,
             self._serve,
             multiplex=self._multiplex,

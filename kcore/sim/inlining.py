@@ -1,7 +1,7 @@
 """Keeps the tasks that aiohttp starts for a request out of the seeded order.
 
-aiohttp's server runs each handler in a new task, and its client sends each body from one. Our shortcuts through its
-internals do neither. Each task takes turns of the loop, so a seed would give another order without the shortcuts.
+aiohttp's server runs each handler in a new task, and its client sends each body from one. Each task takes turns of the
+loop, so a seed's order would depend on how aiohttp starts them, and on whether the client uses aiohttp's internals.
 Therefore such a subtask begins directly after the step that has started it, and its parent goes on directly after its
 end, as if the parent had awaited the coroutine itself.
 """

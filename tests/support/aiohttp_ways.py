@@ -1,4 +1,4 @@
-"""A fixture that runs a test with aiohttp's internals, and again without them."""
+"""A fixture that runs a test of the client with aiohttp's internals, and again without them."""
 
 import pytest
 

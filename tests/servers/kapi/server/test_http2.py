@@ -75,9 +75,7 @@ async def listening(world: Any, answer: Any, **options: Any) -> AsyncIterator[tu
     await listener.shutdown(0)
 
 
-async def test_one_connection_serves_a_watch_and_every_kind_of_request_beside_it(
-    aiohttp_way: str, world: Any, authority: Any
-) -> None:
+async def test_one_connection_serves_a_watch_and_every_kind_of_request_beside_it(world: Any, authority: Any) -> None:
     async with (
         httpx.AsyncClient(base_url=world.base, verify=client_tls(authority), http2=True, timeout=20) as client,
         client.stream('GET', f'{CM}?watch=1&fieldSelector=metadata.name=big') as watch,
@@ -101,7 +99,7 @@ async def test_one_connection_serves_a_watch_and_every_kind_of_request_beside_it
 
 @pytest.mark.parametrize('offers_http2', [True, False])
 async def test_a_user_with_a_thousand_groups_is_served_on_each_protocol(
-    aiohttp_way: str, world: Any, authority: Any, offers_http2: bool
+    world: Any, authority: Any, offers_http2: bool
 ) -> None:
     groups = [f'team-{number}' for number in range(1000)]
     headers = [('Impersonate-User', 'u'), *(('Impersonate-Group', group) for group in groups)]
@@ -319,7 +317,7 @@ async def test_a_client_that_expects_100_continue_gets_it_before_the_response(wo
 @pytest.mark.parametrize('protocol', ['h2', 'http/1.1'])
 @pytest.mark.both_loops
 async def test_a_write_that_waits_for_the_store_is_cancelled_when_its_client_leaves(
-    aiohttp_way: str, world: Any, authority: Any, monkeypatch: pytest.MonkeyPatch, protocol: str
+    world: Any, authority: Any, monkeypatch: pytest.MonkeyPatch, protocol: str
 ) -> None:
     waits = asyncio.Event()
     cancelled = asyncio.Event()

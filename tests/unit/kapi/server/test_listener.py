@@ -17,7 +17,7 @@ from kcore import tasks
 from kcore.env.net import RealNetwork
 from kcore.network.request_heads import HEADERS_MAX
 
-pytestmark = [pytest.mark.both_loops, pytest.mark.usefixtures('aiohttp_way')]
+pytestmark = pytest.mark.both_loops
 
 
 @contextlib.asynccontextmanager

@@ -1,4 +1,4 @@
-"""The server's own TLS transport and request loop, on both event loops and beside aiohttp's."""
+"""The server's own TLS transport, on both event loops."""
 
 import asyncio
 import contextlib

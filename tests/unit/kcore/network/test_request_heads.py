@@ -9,7 +9,6 @@ import pytest
 from aiohttp import web
 
 from kapi.server.listener import Listener
-from kcore.env import aiohttp_internals
 from kcore.env.net import RealNetwork
 from kcore.network import request_heads
 from kcore.network.request_heads import HEAD_BYTES_MAX
@@ -40,15 +39,14 @@ async def answer(request: web.BaseRequest) -> web.StreamResponse:
     return web.Response(text=f'{len(request.headers.getall("Group", ()))} groups, {size} bytes!')
 
 
-@pytest.fixture(params=['application', 'public', pytest.param('internals', marks=pytest.mark.needs('tested-aiohttp'))])
-async def port(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[int]:
+@pytest.fixture(params=['application', 'api-server'])
+async def port(request: pytest.FixtureRequest) -> AsyncIterator[int]:
     if request.param == 'application':
         app = web.Application()
         app.router.add_route('*', '/{path:.*}', answer)
         async with serving_app(RealNetwork(), app, '127.0.0.1:0', shutdown_timeout=0.1) as address:
             yield address[1]
     else:
-        monkeypatch.setattr(aiohttp_internals, 'ALLOWED', request.param == 'internals')
         listener = Listener(answer, request_s=3600, keepalive_timeout=3600)
         with contextlib.closing(await RealNetwork().listen(listener, '127.0.0.1', 0)) as server:
             yield server.address[1]
