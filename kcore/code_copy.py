@@ -8,7 +8,6 @@ Irreversible: a copy is deleted only under the exclusive lock of its `LOCK_FILE`
 """
 
 import contextlib
-import fcntl
 import hashlib
 import os
 import sys
@@ -16,7 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from kcore import __version__, own_code
+from kcore import __version__, filelocks, own_code
 from kcore.env.disk import RealDisk
 from kcore.folders import user_folder
 
@@ -77,13 +76,13 @@ def _prepare(source: Path, packages: Sequence[str], folder: Path) -> Path:
     files = dict(_stamps(source, packages))
     digest = hashlib.sha256(repr((source, sorted(files.items()))).encode()).hexdigest()
     copy = folder / f'{__version__}-{digest[:16]}'
-    with _locked(folder / own_code.LOCK_FILE, fcntl.LOCK_EX):  # three terminals may start at once
+    with filelocks.locked(folder / own_code.LOCK_FILE):  # three terminals may start at once
         try:
             if not _is_complete(copy, files):
                 _fill(copy, source, files)
                 if dict(_stamps(source, packages)) != files:
                     sys.exit('error: Kubeling is being installed; repeat this command afterwards')
-            fcntl.flock(_open_lock(copy / own_code.LOCK_FILE), fcntl.LOCK_SH)
+            filelocks.lock(os.open(copy / own_code.LOCK_FILE, os.O_RDWR | os.O_CREAT, 0o600), shared=True)
         finally:  # after a failure, this copy is unused too
             _delete_unused(folder)
     return copy
@@ -126,21 +125,7 @@ def _fill(copy: Path, source: Path, files: Mapping[str, _Stamp]) -> None:
 
 def _delete_unused(folder: Path) -> None:
     for copy in (path for path in folder.iterdir() if path.is_dir()):
-        with contextlib.suppress(BlockingIOError), _locked(copy / own_code.LOCK_FILE, fcntl.LOCK_EX | fcntl.LOCK_NB):
+        with contextlib.suppress(BlockingIOError), filelocks.locked(copy / own_code.LOCK_FILE, wait=False):
             import shutil  # noqa: PLC0415 — as above
 
             shutil.rmtree(copy, ignore_errors=True)  # the next start tries again
-
-
-def _open_lock(file: Path) -> int:
-    return os.open(file, os.O_RDWR | os.O_CREAT, 0o600)
-
-
-@contextlib.contextmanager
-def _locked(file: Path, operation: int) -> Iterator[None]:
-    descriptor = _open_lock(file)
-    try:
-        fcntl.flock(descriptor, operation)
-        yield
-    finally:
-        os.close(descriptor)

@@ -4,7 +4,6 @@ Two members that wrote one log would destroy acknowledged writes.
 """
 
 import contextlib
-import fcntl
 import os
 import re
 import zlib
@@ -13,6 +12,7 @@ from pathlib import Path
 
 import structlog
 
+from kcore import filelocks
 from kcore.env import Disk, is_full
 from kstore import migrations
 from kstore.errors import Refused
@@ -54,7 +54,7 @@ def lock_directory(data_dir: Path) -> Iterator[None]:
     fd = os.open(data_dir / 'lock', os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         try:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            filelocks.lock(fd, wait=False)
         except BlockingIOError:
             holder = os.read(fd, 20).decode('ascii', 'replace').strip() or 'unknown'
             raise Refused(f'{data_dir} is in use: a member runs there, process {holder}') from None

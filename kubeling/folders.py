@@ -3,13 +3,13 @@
 Irreversible: a folder is removed only if it belongs to this user, and has our lock file with a free lock.
 """
 
-import fcntl
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
 
+from kcore import filelocks
 from knode.images.door.directories import remove_tree, temporary_directory
 
 _LOCK = 'held-by-a-test'
@@ -23,7 +23,7 @@ def test_folder() -> Iterator[Path]:
     _remove_abandoned(folder.parent)
     with open(folder / f'{_LOCK}.new', 'wb') as lock:
         with suppress(OSError):  # without locks, the file keeps a name that marks no folder as abandoned
-            fcntl.flock(lock, fcntl.LOCK_EX)
+            filelocks.lock(lock.fileno())
             os.rename(lock.name, folder / _LOCK)
         try:
             yield folder
@@ -36,7 +36,6 @@ def test_folder() -> Iterator[Path]:
 def _remove_abandoned(parent: Path) -> None:
     for marker in parent.glob(f'kubeling-*/{_LOCK}'):
         # It is in use, or another run removes it, or it belongs to another user.
-        with suppress(OSError), open(marker, 'r+b') as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        with suppress(OSError), filelocks.locked(marker, os.O_RDWR, wait=False):
             if marker.parent.lstat().st_uid == os.getuid() and not marker.parent.is_symlink():
                 remove_tree(marker.parent)

@@ -10,11 +10,10 @@ device is mounted for writing only if a volume of the claim in the pod lacks `re
 
 import contextlib
 import errno
-import fcntl
 import os
-from collections.abc import Iterator
 from dataclasses import dataclass
 
+from kcore import filelocks
 from knode.localvolumes import trees
 from knode.localvolumes.mounting import find, mount_privately, move_to_pod, output_of, run
 from knode.node.errors import VolumeError
@@ -77,12 +76,9 @@ def expand(disk: Disk, directory: str) -> None:
         run(*commands[disk.fs_type])
 
 
-@contextlib.contextmanager
-def _locked(disk: Disk) -> Iterator[None]:
+def _locked(disk: Disk) -> contextlib.AbstractContextManager[int]:
     """Keep other pods and udev from a device while its file system is half made."""
-    with trees.opened(disk.device) as fd:
-        fcntl.flock(fd, fcntl.LOCK_EX)
-        yield
+    return filelocks.locked(disk.device, os.O_RDONLY)
 
 
 def _is_mounted(disk: Disk) -> bool:

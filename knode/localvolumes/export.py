@@ -5,11 +5,11 @@ whose copy does not fit is sent during the pause. One that no pod has is sent fr
 """
 
 import contextlib
-import fcntl
 import tempfile
 from collections.abc import AsyncIterator, Sequence
 from typing import Protocol
 
+from kcore import filelocks
 from kcore.env import Env, is_full
 from kcore.meta.objects import Obj
 from knode.localvolumes import trees
@@ -94,7 +94,8 @@ class Export:
             try:
                 folder.mkdir(0o700, exist_ok=True)
                 await run_operations(('sweep', str(self._store.root)))
-                await self._env.disk.offload(fcntl.flock, stack.enter_context(trees.opened(str(folder))), fcntl.LOCK_SH)
+                fd = stack.enter_context(trees.opened(str(folder)))
+                await self._env.disk.offload(lambda: filelocks.lock(fd, shared=True))
                 own = tempfile.mkdtemp(dir=folder)
             except OSError as e:
                 if not is_full(e):

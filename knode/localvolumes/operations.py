@@ -9,7 +9,6 @@ only copies.
 
 import contextlib
 import errno
-import fcntl
 import os
 import stat
 import tempfile
@@ -17,6 +16,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
+from kcore import filelocks
 from knode.images.layers.overlay import sync_file_system
 from knode.images.layers.tree import remove
 from knode.localvolumes import ahead, archive, noted, quota, trees
@@ -65,7 +65,7 @@ def create(home: str, size: int, source: str, agent: int | None = None, *, ids: 
     data = f'{home}/{DATA_FOLDER}'
     draft = f'{home}/{DRAFT}'
     torn = False
-    with _locked(home, fcntl.LOCK_EX) as fd:
+    with filelocks.locked(home, os.O_RDONLY) as fd:
         if not _exists(data):
             remove(draft)
             quota.start_project(fd)
@@ -90,7 +90,7 @@ def _copy(source: str, home: str, agent: int | None) -> bool:
     draft = f'{home}/{DRAFT}'
     store = os.path.dirname(source)
     remove(f'{home}/{AHEAD}')  # its files were not synced before a crash
-    with _locked(source, fcntl.LOCK_SH):
+    with filelocks.locked(source, os.O_RDONLY, shared=True):
         # A copy that cannot fit would fill the disk of running pods at each retry.
         disk = os.statvfs(store)
         if not trees.has_reflinks(store) and trees.used_bytes(data) > disk.f_bavail * disk.f_frsize:
@@ -136,7 +136,7 @@ def copy_ahead(home: str, scratch: str) -> Status:
     """Do as much of `copy_aside` as is possible while the volume's pods run."""
     own = f'{scratch}/{os.path.basename(home)}'
     if ahead.is_useful(scratch):
-        with _locked(home, fcntl.LOCK_SH), _within_free_space(home, own):
+        with filelocks.locked(home, os.O_RDONLY, shared=True), _within_free_space(home, own):
             ahead.EarlyCopies(f'{own}/{AHEAD}').fill(f'{home}/{DATA_FOLDER}')
     return {}
 
@@ -146,7 +146,7 @@ def copy_aside(home: str, scratch: str, before: int | None) -> Status:
     own = f'{scratch}/{os.path.basename(home)}'
     draft = f'{own}/{DRAFT}'
     remove(draft)
-    with _locked(home, fcntl.LOCK_SH), _within_free_space(home, own):
+    with filelocks.locked(home, os.O_RDONLY, shared=True), _within_free_space(home, own):
         trees.copy_tree(f'{home}/{DATA_FOLDER}', draft, ahead.EarlyCopies(f'{own}/{AHEAD}').copy_content)
         return {'path': draft, 'torn': trees.fingerprint(f'{home}/{DATA_FOLDER}') != before}
 
@@ -177,7 +177,7 @@ def export_copy(path: str, fd: int, *, ids: UserIdMode | None = None) -> Status:
 def export(home: str, before: int | None, fd: int, *, ids: UserIdMode | None = None) -> Status:
     """Write a volume's archive. It is torn if the volume changes meanwhile, or has lost the fingerprint `before`."""
     data = f'{home}/{DATA_FOLDER}'
-    with _locked(home, fcntl.LOCK_SH), os.fdopen(fd, 'wb') as out:
+    with filelocks.locked(home, os.O_RDONLY, shared=True), os.fdopen(fd, 'wb') as out:
         if before is None:
             before = trees.fingerprint(data)
         archive.pack(data, out, noted.Reader(data, ids).attributes_of)
@@ -208,7 +208,7 @@ def put_in_place(new: str, home: str, aside: str) -> Status:
     kept = os.path.lexists(home)
     if kept:
         os.makedirs(os.path.dirname(aside), 0o700, exist_ok=True)
-        with _locked(home, fcntl.LOCK_EX):
+        with filelocks.locked(home, os.O_RDONLY):
             os.rename(home, aside)
     os.rename(new, home)
     with trees.opened(home) as fd:
@@ -218,7 +218,7 @@ def put_in_place(new: str, home: str, aside: str) -> Status:
 
 def sweep(store: str) -> Status:
     """Remove the copies of transfers that were killed, unless a transfer runs."""
-    with contextlib.suppress(BlockingIOError), _locked(f'{store}/{SCRATCH}', fcntl.LOCK_EX | fcntl.LOCK_NB) as fd:
+    with contextlib.suppress(BlockingIOError), filelocks.locked(f'{store}/{SCRATCH}', os.O_RDONLY, wait=False) as fd:
         for name in os.listdir(fd):
             remove(f'{store}/{SCRATCH}/{name}')
     return {}
@@ -228,7 +228,7 @@ def sweep(store: str) -> Status:
 def _scratch(store: str) -> Iterator[str]:
     os.makedirs(f'{store}/{SCRATCH}', 0o700, exist_ok=True)
     sweep(store)
-    with _locked(f'{store}/{SCRATCH}', fcntl.LOCK_SH):
+    with filelocks.locked(f'{store}/{SCRATCH}', os.O_RDONLY, shared=True):
         own = tempfile.mkdtemp(dir=f'{store}/{SCRATCH}')
         try:
             yield own
@@ -253,7 +253,7 @@ def measure(home: str) -> Status:
 
 def delete(home: str) -> Status:
     if _exists(home):
-        with _locked(home, fcntl.LOCK_EX) as fd:
+        with filelocks.locked(home, os.O_RDONLY) as fd:
             quota.limit(fd, 0)
             with contextlib.suppress(OSError):  # repeated, or the disk is too full even for this
                 os.rename(f'{home}/{DATA_FOLDER}', f'{home}/{DRAFT}')
@@ -319,13 +319,6 @@ def _exists(path: str) -> bool:
 def discard(path: str) -> Status:
     remove(path)
     return {}
-
-
-@contextlib.contextmanager
-def _locked(home: str, how: int) -> Iterator[int]:
-    with trees.opened(home) as fd:
-        fcntl.flock(fd, how)
-        yield fd
 
 
 def read_file(root: int, path: str, size: int) -> Status:

@@ -7,7 +7,6 @@ release will do.
 """
 
 import contextlib
-import fcntl
 import json
 import os
 import signal
@@ -15,6 +14,7 @@ from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from kcore import filelocks
 from kcore.env import Env
 from knode.node.linux import host
 from knode.runtime.shim.liveness import is_running
@@ -120,14 +120,11 @@ def resume_abandoned(node: Path, env: Env) -> bool:
 def _locked(node: Path) -> Iterator[bool]:
     """Hold the lock of a node's pauses during the block, if it is free. Yields whether it was."""
     with contextlib.ExitStack() as stack:
-        fd = os.open(node / 'pods', os.O_RDONLY | os.O_CLOEXEC)
-        stack.callback(os.close, fd)
         is_free = True
         try:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            stack.enter_context(filelocks.locked(node / 'pods', os.O_RDONLY, wait=False))
         except BlockingIOError:
             is_free = False
-            stack.close()
         yield is_free
 
 

@@ -15,7 +15,6 @@ Records have checksums, a blob is compared with its digest before it is read, an
 Irreversible: trimming holds the exclusive lock, and removes the least recently used entries.
 """
 
-import fcntl
 import hashlib
 import json
 import os
@@ -25,6 +24,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from kcore import filelocks
 from kcore.env import Env
 from kcore.statefile import Damaged, add_checksum, read_state
 from knode.node.linux import host, inheritance
@@ -67,11 +67,10 @@ def opened(env: Env) -> Iterator[BuildCache]:
         raise BuildError(f'the cache {root.parent} belongs to another user; name your own in {DIRECTORY_VARIABLE}')
     inheritance.pass_nothing_on(root)
     root.chmod(0o700)  # layers have set-uid programs
-    with (root / 'lock').open('ab') as lock:
-        fcntl.flock(lock, fcntl.LOCK_SH)
+    with filelocks.locked(root / 'lock', shared=True) as lock:
         for name in ('blobs', 'records', 'names', 'drafts'):
             env.disk.mkdir(root / name)
-        yield BuildCache(env, root, lock.fileno())
+        yield BuildCache(env, root, lock)
 
 
 class BuildCache:
@@ -159,13 +158,10 @@ class BuildCache:
         build that ends last; or it calls `waiting`, and waits.
         """
         try:
-            fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            filelocks.lock(self._lock, wait=waiting is not None, on_wait=waiting)
         except BlockingIOError:  # the attempt has released the shared lock
-            if waiting is None:
-                fcntl.flock(self._lock, fcntl.LOCK_SH)
-                return 0
-            waiting()
-            fcntl.flock(self._lock, fcntl.LOCK_EX)
+            filelocks.lock(self._lock, shared=True)
+            return 0
         entries = sorted(self._entries())
         total = sum(size for _, size, _ in entries)
         count = len(entries)
@@ -183,7 +179,7 @@ class BuildCache:
                 entry.rename(self.drafts / f'old-{number}')
             else:
                 entry.unlink()
-        fcntl.flock(self._lock, fcntl.LOCK_SH)
+        filelocks.lock(self._lock, shared=True)
         return freed
 
     def _entries(self) -> Iterator[tuple[int, int, str]]:

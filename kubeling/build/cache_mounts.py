@@ -1,11 +1,11 @@
 """The directories behind `RUN --mount=type=cache`, which are entries of the builder's cache."""
 
-import fcntl
 import os
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
+from kcore import filelocks
 from knode.images.door.layers import FILES
 from kubeling.build import layers
 from kubeling.build.cache import FACTS, BuildCache, key_of
@@ -67,9 +67,5 @@ class CacheMounts:
 
 def lock(entry: Path) -> None:
     """Lock a cache mount until the process ends."""
-    fd = os.open(entry, os.O_RDONLY)
-    try:
-        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        os.write(1, b'waiting for another build that uses the same cache mount\n')
-        fcntl.flock(fd, fcntl.LOCK_EX)
+    notice = b'waiting for another build that uses the same cache mount\n'
+    filelocks.lock(os.open(entry, os.O_RDONLY), on_wait=lambda: os.write(1, notice))

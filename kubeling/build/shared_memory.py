@@ -3,7 +3,6 @@
 Each is locked while it is in use. A build that is killed leaves its directories, and the next build removes them.
 """
 
-import fcntl
 import os
 import shutil
 import tempfile
@@ -11,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from kcore import filelocks
 from knode.localvolumes.trees import opened
 
 PARENT = Path('/dev/shm')  # noqa: S108 — only the parent of directories from mkdtemp
@@ -23,7 +23,7 @@ def directory() -> Iterator[Path]:
     private = tempfile.mkdtemp(prefix=PREFIX, dir=PARENT)
     with opened(private) as fd:
         try:
-            fcntl.flock(fd, fcntl.LOCK_EX)
+            filelocks.lock(fd)
             yield Path(private)
         finally:
             shutil.rmtree(private)
@@ -35,5 +35,5 @@ def remove_abandoned() -> None:
         # An error means that it is in use, already gone, or another user's.
         with suppress(OSError), opened(str(path), os.O_DIRECTORY | os.O_NOFOLLOW) as fd:
             if os.fstat(fd).st_uid == os.geteuid() and os.listdir(fd):  # an empty one may be about to be locked
-                fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                filelocks.lock(fd, wait=False)
                 shutil.rmtree(path)

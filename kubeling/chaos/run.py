@@ -6,14 +6,13 @@ the healing would hide that the cluster cannot go on by itself.
 
 import asyncio
 import contextlib
-import fcntl
 import signal
 from collections import Counter
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
-from kcore import tasks
+from kcore import filelocks, tasks
 from kcore.env import Env
 from kcore.terminal import SIGNAL_EXIT_BASE
 from kstore.client import StoreClient
@@ -249,9 +248,9 @@ class ChaosRun:
 @contextlib.contextmanager
 def _only_run(injector: FaultInjector) -> Iterator[None]:
     """Keep other runs out. Their faults together could take the store's majority."""
-    with (injector.files.folder / 'run.lock').open('wb') as lock:
+    with contextlib.ExitStack() as held:
         try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            held.enter_context(filelocks.locked(injector.files.folder / 'run.lock', wait=False))
         except BlockingIOError:
             raise ClusterError('another `kctl chaos run` is breaking this cluster.') from None
         yield

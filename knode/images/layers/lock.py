@@ -11,6 +11,7 @@ from contextlib import ExitStack, asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 
+from kcore import filelocks
 from knode.node.linux.inotify import IN_CLOSE_WRITE, DirectoryWatch
 
 F_OFD_GETLK = 36
@@ -32,7 +33,7 @@ async def held(file: Path, name: str) -> AsyncIterator[int]:
             # Older releases of gVisor lack these locks, so each name gets a file of its own.
             file = file.with_name(f'{file.name}-{place:x}')
             fd = _open(file, opened)
-            lock = partial(fcntl.flock, fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            lock = partial(filelocks.lock, fd, wait=False)
         take = partial(_succeeds, lock, errno.EAGAIN, errno.EACCES)
         if not take():
             with DirectoryWatch(file, IN_CLOSE_WRITE) as watch:

@@ -1,11 +1,11 @@
 """The files of a container's log, opened so that a reader keeps its place while the shim rotates them."""
 
 import contextlib
-import fcntl
 import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from kcore import filelocks
 from knode.runtime.shim.logs import BACKLOG_FILES_MAX, FILE_BYTES_MAX, rotated_name
 
 READ_BYTES = 1 << 17
@@ -21,7 +21,7 @@ class OpenFile:
         self._rest = b''
         self._fd = os.open(rotated_name(str(path), age), os.O_RDONLY | os.O_CLOEXEC)
         with contextlib.suppress(BlockingIOError):  # the shim is deleting it, which `deleted` will report
-            fcntl.flock(self._fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            filelocks.lock(self._fd, shared=True, wait=False)
 
     def seek_tail(self, records: int) -> None:
         position = os.fstat(self._fd).st_size

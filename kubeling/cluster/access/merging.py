@@ -4,13 +4,12 @@ Source: client-go tools/clientcmd/config.go (ModifyConfig, which file is written
 """
 
 import contextlib
-import fcntl
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
 from kclient.kubefile import SECTIONS, syntax_error
-from kcore import goyaml
+from kcore import filelocks, goyaml
 from kcore.env import Env
 from kcore.meta.objects import Obj, get_path
 from kubeling.cluster.errors import ClusterError
@@ -99,10 +98,8 @@ def changing(path: Path, env: Env, mode: int = 0o600) -> Iterator[Obj]:
     env.disk.mkdir(path.parent)
     lock = path.with_name(f'{path.name}.lock')
     with contextlib.ExitStack() as held:
-        folder = os.open(path.parent, os.O_RDONLY | os.O_CLOEXEC)
-        held.callback(os.close, folder)
         with contextlib.suppress(OSError):  # NFS locks no directory; the lock file still protects
-            fcntl.flock(folder, fcntl.LOCK_EX)  # our own commands wait for each other
+            held.enter_context(filelocks.locked(path.parent, os.O_RDONLY))  # our own commands wait for each other
         try:
             os.close(os.open(lock, os.O_CREAT | os.O_EXCL, 0o600))
         except FileExistsError:

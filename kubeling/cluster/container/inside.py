@@ -7,7 +7,6 @@ run COMMAND…     runs a forwarded command
 
 import asyncio
 import contextlib
-import fcntl
 import json
 import os
 import signal
@@ -17,7 +16,7 @@ import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from kcore import imports, log
+from kcore import filelocks, imports, log
 from kcore.env import Env
 from kcore.tasks import causes
 from knode.node.errors import os_text
@@ -41,8 +40,7 @@ def copy_out(data: Path, env: Env) -> None:
     layout = Layout(data)
     if not env.disk.exists(data / 'cluster.json'):
         return
-    with (HOME / '.copy-lock').open('w') as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with filelocks.locked(HOME / '.copy-lock'):
         for path in (*layout.pki.glob('[!.]*'), layout.release_file, layout.kubeconfig, data / 'cluster.json'):
             copy = OUTSIDE / path.relative_to(data)
             with contextlib.suppress(FileNotFoundError, IsADirectoryError):

@@ -5,10 +5,11 @@ The request is a lock on a file, so it also ends when the requesting process is 
 
 import asyncio
 import contextlib
-import fcntl
+import os
 import signal
 from collections.abc import AsyncIterator
 
+from kcore import filelocks
 from kcore.env import Env
 from kubeling.cluster.directory import supervisors
 from kubeling.cluster.directory.processes import running_process
@@ -25,19 +26,17 @@ STOP_S = 60.0
 
 def is_requested(layout: Layout) -> bool:
     try:
-        with (layout.data / FILE).open('rb') as file:
-            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        with filelocks.locked(layout.data / FILE, os.O_RDONLY, shared=True, wait=False):
+            return False
     except OSError as e:
         return isinstance(e, BlockingIOError)
-    return False
 
 
 @contextlib.asynccontextmanager
 async def held(layout: Layout, env: Env) -> AsyncIterator[None]:
     """Keep the API servers stopped during the block. Raises ClusterError."""
     env.disk.mkdir((layout.data / FILE).parent)
-    with (layout.data / FILE).open('wb') as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
+    with filelocks.locked(layout.data / FILE):
         for supervisor in supervisors.of(layout, env).values():
             supervisor.send_signal(signal.SIGCHLD)  # only wakes it
         deadline = env.clock.monotonic() + STOP_S

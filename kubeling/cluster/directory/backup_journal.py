@@ -1,7 +1,6 @@
 """`backups.json` in a data directory: how the last backup went, and which files the schedule has made."""
 
 import contextlib
-import fcntl
 import os
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass, field, fields
@@ -9,6 +8,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import TypedDict
 
+from kcore import filelocks
 from kcore.env import Env
 from kcore.meta.times import human_duration
 from kcore.statefile import Damaged, read_state, write_state
@@ -49,7 +49,7 @@ class Journal:
             return Journal(error=f'{e}. The next backup replaces it; delete the earlier backups by hand')
         journal = Journal(**{f.name: state[f.name] for f in fields(Journal) if f.name in state})
         if journal.running:
-            with contextlib.suppress(BlockingIOError), run_lock(layout, fcntl.LOCK_SH | fcntl.LOCK_NB):
+            with contextlib.suppress(BlockingIOError), run_lock(layout, shared=True, wait=False):
                 journal.running = False
                 journal.error = f'the one that began at {journal.attempted} was interrupted'
         return journal
@@ -73,23 +73,13 @@ class Journal:
 @contextlib.contextmanager
 def changed(layout: Layout, env: Env) -> Iterator[Journal]:
     """Read, change and write the journal, one process at a time. Raises OSError."""
-    with locked(layout.data, os.O_RDONLY, fcntl.LOCK_EX):
+    with filelocks.locked(layout.data, os.O_RDONLY):
         journal = Journal.load(layout, env)
         yield journal
         write_state(env.disk, layout.data / FILE, asdict(journal))
 
 
-def run_lock(layout: Layout, how: int) -> contextlib.AbstractContextManager[int]:
+def run_lock(layout: Layout, *, shared: bool = False, wait: bool = True) -> contextlib.AbstractContextManager[int]:
     """The lock that a scheduled backup holds while it runs."""
     (layout.data / 'run').mkdir(0o700, exist_ok=True)
-    return locked(layout.data / 'run' / 'backup.lock', os.O_RDWR | os.O_CREAT, how)
-
-
-@contextlib.contextmanager
-def locked(path: Path, flags: int, how: int) -> Iterator[int]:
-    fd = os.open(path, flags, 0o600)
-    try:
-        fcntl.flock(fd, how)
-        yield fd
-    finally:
-        os.close(fd)
+    return filelocks.locked(layout.data / 'run' / 'backup.lock', shared=shared, wait=wait)

@@ -1,10 +1,9 @@
 """One command at a time changes a cluster."""
 
 import contextlib
-import fcntl
-import os
 from collections.abc import Callable, Iterator
 
+from kcore import filelocks
 from kcore.env import Env
 from kubeling.cluster.directory import started
 from kubeling.cluster.directory.removal import keep_out_of_git, note_earlier
@@ -22,18 +21,9 @@ def exclusive_lock(
     """
     env.disk.mkdir(layout.data)
     note_earlier(layout.data, env)
-    fd = os.open(layout.data / started.LOCK_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    try:
-        try:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            if not wait:
-                raise
-            say(f'another command works on {layout.data}; waiting for it')
-            fcntl.flock(fd, fcntl.LOCK_EX)
+    notice = f'another command works on {layout.data}; waiting for it'
+    with filelocks.locked(layout.data / started.LOCK_FILE, wait=wait, on_wait=lambda: say(notice)) as fd:
         if starts:
             started.add(layout.data, env)
         keep_out_of_git(layout.data, env)
         yield fd
-    finally:
-        os.close(fd)

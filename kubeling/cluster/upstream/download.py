@@ -4,11 +4,11 @@ Each image has its program in /usr/local/bin. Source: build/server-image in the 
 """
 
 import asyncio
-import fcntl
 import os
 import posixpath
 from pathlib import Path
 
+from kcore import filelocks
 from kcore.env import Env
 from knode.images.door.directories import remove_tree
 from knode.images.door.layers import LayerError, LayerStream, TarReader, limits
@@ -31,10 +31,9 @@ def download(version: str, folder: Path, settings: ClusterSettings, env: Env) ->
     registries = Registries(settings.registry_mirrors, settings.insecure_registries)
     try:
         env.disk.mkdir(folder)
-        with (folder / '.lock').open('ab') as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)  # tests start several clusters at once
+        with filelocks.locked(folder / '.lock') as lock:  # tests start several clusters at once
             # The layers are of no use afterwards, so they do not go to the builder's own cache.
-            layers = BuildCache(env, folder / '.layers', lock.fileno())
+            layers = BuildCache(env, folder / '.layers', lock)
             env.disk.mkdir(layers.root / 'blobs')
             env.disk.mkdir(layers.drafts)
             try:

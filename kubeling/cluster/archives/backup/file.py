@@ -10,7 +10,6 @@ Irreversible: a draft is removed only if its lock is free.
 
 import contextlib
 import errno
-import fcntl
 import itertools
 import os
 import sys
@@ -21,11 +20,10 @@ from typing import BinaryIO
 
 import orjson
 
-from kcore import __version__
+from kcore import __version__, filelocks
 from kcore.env import Env
 from kcore.env.disk import full_sync
 from kcore.meta.objects import Obj
-from kubeling.cluster.directory.backup_journal import locked
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import sealing
 from kubeling.cluster.settings.backups import BOM
@@ -129,7 +127,7 @@ def _create(draft: Path) -> int:
                 raise
     if fd is None:
         fd = os.open(draft, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
-    fcntl.flock(fd, fcntl.LOCK_EX)
+    filelocks.lock(fd)
     return fd
 
 
@@ -137,7 +135,7 @@ def _sweep(directory: Path, env: Env) -> None:
     """Remove the drafts of processes that have died."""
     for draft in (directory / name for name in env.disk.listdir(directory) if name.startswith(DRAFT)):
         in_use = contextlib.suppress(BlockingIOError, FileNotFoundError, PermissionError)
-        with in_use, locked(draft, os.O_RDWR, fcntl.LOCK_EX | fcntl.LOCK_NB):
+        with in_use, filelocks.locked(draft, os.O_RDWR, wait=False):
             draft.unlink()
 
 

@@ -6,7 +6,6 @@ nothing is deleted.
 """
 
 import contextlib
-import fcntl
 import os
 import shutil
 import signal
@@ -37,7 +36,7 @@ def run(layout: Layout, env: Env, attempted: str) -> None:
 
     attempted: the time of the last attempt as the supervisor saw it. If that has changed, another one was quicker.
     """
-    with backup_journal.run_lock(layout, fcntl.LOCK_EX):
+    with backup_journal.run_lock(layout):
         with backup_journal.changed(layout, env) as entries:
             if entries.attempted != attempted:
                 return

@@ -6,7 +6,6 @@ registries/<name>.d/pid, log       its process
 registries/<name>.d/registry/      its images, unless it has a directory of the user's
 """
 
-import fcntl
 import hashlib
 import json
 import os
@@ -20,6 +19,7 @@ from pathlib import Path
 import psutil
 
 from kclient.blocking.errors import CommandError
+from kcore import filelocks
 from kcore.env import Env
 from kcore.folders import user_folder
 from kcore.ip import join_address
@@ -149,8 +149,7 @@ class Registry:
 def locked(env: Env) -> Iterator[None]:
     """Keep other commands from changing registries. Raises OSError."""
     env.disk.mkdir(_home())
-    with (_home() / 'lock').open('ab') as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with filelocks.locked(_home() / 'lock'):
         yield
 
 

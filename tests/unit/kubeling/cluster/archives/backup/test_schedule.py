@@ -209,7 +209,7 @@ def test_a_backup_without_the_key_of_secrets_displaces_no_good_one(layout, env):
 
 
 def test_a_backup_whose_process_has_died_is_reported(layout, env):
-    with backup_journal.run_lock(layout, fcntl.LOCK_EX):
+    with backup_journal.run_lock(layout):
         with backup_journal.changed(layout, env) as entries:
             entries.running = True
         assert not Journal.load(layout, env).error
