@@ -12,10 +12,10 @@ from kclient.blocking import jsonpath
 from kclient.blocking.errors import CommandError, UnsupportedUsage
 from kclient.blocking.jsonpath import with_html_escapes
 from kcore import goyaml
+from kcore.columns import Columns
 from kcore.escaping import for_terminal, raw
 from kcore.meta.objects import Obj
 from kubeling.files import read_argument_file
-from kubeling.text.columns import Columns
 
 FORMATS = ('name', 'yaml', 'json', 'jsonpath', 'jsonpath-as-json', 'jsonpath-file', 'custom-columns')
 KUBECTL_FORMATS = ('go-template', 'go-template-file', 'template', 'templatefile', 'kyaml')

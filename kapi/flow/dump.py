@@ -6,6 +6,7 @@ Source: apiserver pkg/util/flowcontrol/apf_controller_debug.go.
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from kapi.flow.levels import Level
+from kcore.columns import Columns
 
 PREFIX = '/debug/api_priority_and_fairness/'
 CELL_MIN = 8
@@ -87,5 +88,4 @@ def requests(all_levels: Iterable[Level], arrived: Callable[[float], str]) -> It
 def table(rows: Iterable[Row]) -> str:
     """Format rows as comma-separated, padded columns, as Go's tabwriter does."""
     text = [[*(f'{c},' for c in row[:-1]), row[-1]] for row in rows]
-    widths = [max(CELL_MIN, *(len(c) + 1 for c in column)) for column in zip(*text, strict=True)]
-    return ''.join(''.join(c.ljust(w) for c, w in zip(row[:-1], widths, strict=False)) + row[-1] + '\n' for row in text)
+    return ''.join(f'{line}\n' for line in Columns(padding=1, width_min=CELL_MIN).format(text))

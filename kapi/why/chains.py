@@ -10,7 +10,7 @@ from kapi.history.changes import Change, Ref
 from kapi.history.milestones import eviction_of
 from kapi.history.reader import PAST, Reader
 from kapi.storage.cache import REGISTRY
-from kapi.why.findings import counted
+from kcore.counts import counted
 from kcore.meta.gvk import NODES, PODS
 from kcore.meta.objects import Obj, condition_is, controller_of, deleting, get_path, meta
 

@@ -5,10 +5,11 @@ from dataclasses import replace
 
 from kapi.history.changes import Ref
 from kapi.why import images, machine, probes
-from kapi.why.findings import Finding, Findings, ago, counted
+from kapi.why.findings import Finding, Findings, ago
 from kapi.why.inquiry import Inquiry
 from kapi.why.remedies import EXECS, STARTS, advice_for
 from kcore.contracts.programs import is_stand_in, stand_in_hint
+from kcore.counts import counted
 from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.restarts import rule_action
 

@@ -87,10 +87,6 @@ def ago(reader: Reader, timestamp: str | None) -> str:
     return f'{age(timestamp, moment_of(reader.now))} ago' if timestamp else 'earlier'
 
 
-def counted(count: int, noun: str) -> str:
-    return f'{count} {noun}{"" if count == 1 else "s"}'
-
-
 def listed(names: Iterable[str]) -> str:
     found = list(names)
     return ', '.join(found[:NAMES_MAX]) + (f' and {len(found) - NAMES_MAX} more' if len(found) > NAMES_MAX else '')

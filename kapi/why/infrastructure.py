@@ -3,8 +3,9 @@
 from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kapi.kinds.policy import poddisruptionbudget
-from kapi.why.findings import Finding, Findings, ago, counted
+from kapi.why.findings import Finding, Findings, ago
 from kcore.contracts.machines import UID_LABEL
+from kcore.counts import counted
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, condition_is, get_condition, labels_of, namespace_of, spec_of, status_of
 from kcore.meta.selectors import from_label_selector

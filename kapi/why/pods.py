@@ -8,10 +8,11 @@ from kapi.history.changes import Ref
 from kapi.history.milestones import container_statuses, eviction_of
 from kapi.why import claims, devices, generic, infrastructure, machine, policies
 from kapi.why.containers import Container
-from kapi.why.findings import Finding, Findings, counted, events_of
+from kapi.why.findings import Finding, Findings, events_of
 from kapi.why.inquiry import Inquiry
 from kapi.why.remedies import ENDINGS, SETUPS, advice_for
 from kapi.why.scheduling import unscheduled
+from kcore.counts import counted
 from kcore.meta.gvk import CONFIGMAPS, NODES, PERSISTENTVOLUMECLAIMS, PODS, SECRETS
 from kcore.meta.objects import (
     Obj,

@@ -11,10 +11,11 @@ from decimal import Decimal
 from kapi.history.changes import Ref
 from kapi.history.reader import Reader
 from kapi.history.records import micros
-from kapi.why.findings import Finding, ago, counted, listed, pairs
+from kapi.why.findings import Finding, ago, listed, pairs
 from kapi.why.generic import held_by_restore
 from kcore.contracts.causes import FilterVerdict
 from kcore.contracts.machines import HOLD_PREFIX
+from kcore.counts import counted
 from kcore.features import ungated
 from kcore.meta import quantity
 from kcore.meta.gvk import NODES, PODS

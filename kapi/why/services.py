@@ -4,12 +4,13 @@ from collections.abc import Iterator, Sequence
 
 from kapi.history.changes import Ref
 from kapi.why import generic, machine, pods, policies
-from kapi.why.findings import Finding, Findings, closest_labels, counted, listed, pairs, selected_pods
+from kapi.why.findings import Finding, Findings, closest_labels, listed, pairs, selected_pods
 from kapi.why.inquiry import Inquiry, Sockets
 from kapi.why.peers import Port
 from kapi.why.ports import mismatch, number_of
 from kcore.contracts import balancer
 from kcore.contracts.peers import protocol_of, selector_of
+from kcore.counts import counted
 from kcore.meta.gvk import ENDPOINTSLICES, PODS, SERVICES
 from kcore.meta.objects import Obj, deleting, get_condition, get_path, is_pod_ready, labels_of, namespace_of, spec_of
 from kcore.meta.podresources import long_running

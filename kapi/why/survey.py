@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from kapi.history.changes import Ref
 from kapi.history.reader import Reader
-from kapi.why.findings import NAMES_MAX, Finding, counted, listed
+from kapi.why.findings import NAMES_MAX, Finding, listed
 from kcore.allocator.inventory import ANY_NODE, Device, DeviceId, DeviceInventory, DeviceUsage
 from kcore.allocator.requests import (
     Alternatives,
@@ -20,6 +20,7 @@ from kcore.allocator.requests import (
     requests_of,
 )
 from kcore.allocator.search import AllocationError, DeviceSearch
+from kcore.counts import counted
 from kcore.features import ungated
 from kcore.meta.devices import DEVICECLASSES, DEVICETAINTRULES, RESOURCECLAIMS, RESOURCESLICES, results_of
 from kcore.meta.gvk import NODES

@@ -6,9 +6,10 @@ from kapi.history.changes import Ref
 from kapi.kinds.autoscaling import horizontalpodautoscaler
 from kapi.kinds.batch import job as job_kind
 from kapi.why import generic, pods, policies
-from kapi.why.findings import Finding, Findings, ago, counted, events_of, listed, pairs, selected_pods
+from kapi.why.findings import Finding, Findings, ago, events_of, listed, pairs, selected_pods
 from kapi.why.inquiry import Inquiry
 from kapi.why.refusals import refusal
+from kcore.counts import counted
 from kcore.meta.gvk import DEPLOYMENTS, PODS, REPLICASETS, Resource
 from kcore.meta.objects import (
     Obj,

@@ -5,9 +5,9 @@ from typing import Any
 import click
 
 from kclient.blocking.errors import CommandError, UnsupportedUsage
+from kcore.columns import aligned
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.session import Session, Verb, say, with_session
-from kubeling.text.columns import aligned
 
 
 @click.command('api-resources', cls=Verb)

@@ -7,11 +7,11 @@ from typing import Any
 import click
 
 from kclient.blocking.errors import CommandError
+from kcore.columns import aligned
 from kcore.meta.objects import Obj
 from kctl import printers
 from kctl.verbs.lib import flags, values, writing
 from kctl.verbs.lib.session import Family, Session, Verb, say, warn, with_session
-from kubeling.text.columns import aligned
 
 RESOURCE_VERBS = (
     'get', 'list', 'watch', 'create', 'update', 'patch', 'delete', 'deletecollection',

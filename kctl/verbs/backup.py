@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from kcore import imports
+from kcore.counts import counted
 from kcore.env import Env
 from kctl.verbs.lib import forwarding
 from kctl.verbs.lib.clusters import DATA_DIR, NEW_FILE, NOT_EMPTY, data_dir_option, loaded, one_line_errors
@@ -46,7 +47,9 @@ def backup(file: Path, data_dir: Path, passphrase_file: Path | None, *, volumes:
         raise ClusterError(f'a backup needs a running cluster. {hints.stopped(layout)}')
     path = Path(file, default_name(layout, env)) if file.is_dir() else file
     saved = save(layout, path, passphrase(passphrase_file, env, new=True), env, volumes=volumes)
-    holds = f'{"all objects and keys" if layout.settings.stores else "the keys"}, and {_counted(saved.volumes)}'
+    holds = (
+        f'{"all objects and keys" if layout.settings.stores else "the keys"}, and {counted(saved.volumes, "volume")}'
+    )
     rest = '' if layout.settings.stores else '; back up the external store too'
     print(f'{path} ({path.stat().st_size / 1e6:.1f} MB) holds {holds}{rest}.', *saved.notes, sep='\n')
     if saved.images:
@@ -122,7 +125,9 @@ def restore(
         configfile.export(data, env)  # it may name the directory of volumes
         done = asyncio.run(restoring.restore(file, passphrase(passphrase_file, env, new=False), data, options, env))
     start = f'Start it with: kctl {done.layout.command} --data-dir {shlex.quote(str(data_dir))}'
-    return print(*done.notes, f'The cluster is restored, with {_counted(len(done.volumes))}. {start}', sep='\n')
+    return print(
+        *done.notes, f'The cluster is restored, with {counted(len(done.volumes), "volume")}. {start}', sep='\n'
+    )
 
 
 def _forward_restore(data: Path, given: Overrides, env: Env) -> None:
@@ -134,7 +139,3 @@ def _forward_restore(data: Path, given: Overrides, env: Env) -> None:
     if engine:
         with lifecycle.opened(engine, data, given.values.base_image, env, warn):
             forwarding.forward(data, forwarding.named_files())
-
-
-def _counted(volumes: int) -> str:
-    return f'{volumes} volume{"" if volumes == 1 else "s"}'

@@ -21,8 +21,8 @@ def _say(text: str) -> None:
 @one_line_errors
 def list_() -> None:
     """Show the clusters that run on this machine and your stopped ones, wherever their data are."""
+    from kcore.columns import aligned  # noqa: PLC0415
     from kctl.verbs.lib import cluster_list  # noqa: PLC0415 — `kctl version` must not pay for it
-    from kubeling.text.columns import aligned  # noqa: PLC0415
 
     rows = cluster_list.rows(Env.real(), _say)
     if rows:

@@ -12,6 +12,7 @@ from typing import Any
 import click
 
 from kclient.blocking.errors import CommandError, Refused
+from kcore.columns import Columns
 from kcore.env import Env
 from kcore.escaping import for_terminal
 from kcore.meta.gvk import EVENTS
@@ -22,7 +23,6 @@ from kctl.verbs.get import WATCH_SILENCE_S
 from kctl.verbs.lib import completing, flags, writing
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import PAGE, Selection
-from kubeling.text.columns import Columns
 
 TYPES = frozenset({'normal', 'warning'})
 TITLES = ('LAST SEEN', 'TYPE', 'REASON', 'OBJECT', 'MESSAGE')

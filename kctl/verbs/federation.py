@@ -11,13 +11,13 @@ import click
 
 from kclient.blocking.errors import CommandError, Refused
 from kcore import imports
+from kcore.columns import aligned
 from kcore.contracts.federation import BINDINGS, CLUSTER_OVERRIDES, CLUSTER_POLICIES, MEMBERS, OVERRIDES, POLICIES
 from kcore.env import Env
 from kcore.meta import names
 from kcore.meta.objects import Obj, condition_is, deleting, get_condition, key_of, name_of, status_of
 from kctl.verbs.lib.session import GlobalFlags, Session, Verb, say, with_session
 from kctl.verbs.lib.suggestions import AdvisingGroup
-from kubeling.text.columns import aligned
 from kubeling.text.durations import parse_seconds
 
 

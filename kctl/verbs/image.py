@@ -11,6 +11,7 @@ import click
 
 from kclient.blocking.errors import CommandError
 from kcore import imports
+from kcore.columns import aligned
 from kcore.meta.objects import Obj
 from kctl.printers import to_json
 from kctl.verbs.image_nodes import (
@@ -28,7 +29,6 @@ from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.suggestions import AdvisingGroup
 from knode.images.reference import parse_reference
 from knode.node.errors import ImageError, os_text
-from kubeling.text.columns import aligned
 
 ARCHIVES = ('.tar', '.tgz', '.gz', '.zst', '.xz', '.bz2')
 

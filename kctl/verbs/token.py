@@ -21,6 +21,7 @@ from kclient.blocking.jointokens import (
     token_secrets,
 )
 from kcore import imports
+from kcore.columns import aligned
 from kcore.contracts.clusterdns import NAMESPACE, SERVICE
 from kcore.contracts.jointoken import SIGNATURE_PREFIX, JoinToken
 from kcore.env import Env
@@ -30,7 +31,6 @@ from kctl.verbs.lib.suggestions import AdvisingGroup
 from kctl.verbs.lib.targets import Target
 from kctl.verbs.lib.watching import states
 from kubeling.cluster.settings.layout import Layout
-from kubeling.text.columns import aligned
 from kubeling.text.durations import parse_seconds
 
 if TYPE_CHECKING:

@@ -9,10 +9,10 @@ from typing import Any
 import click
 
 from kclient.blocking.errors import CommandError, Refused
+from kcore.columns import aligned
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, status_of
 from kctl.verbs.lib.session import Family, Session, Verb, say, warn, with_session
-from kubeling.text.columns import aligned
 
 Use = Mapping[str, int]
 

@@ -7,6 +7,7 @@ import click
 
 from kclient.blocking.errors import CommandError, Refused, Unreachable
 from kcore import imports
+from kcore.columns import aligned
 from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES, SNAPSHOTCONTENTS, claim_key, directory_of, format_size
 from kcore.env import Env
 from kcore.meta.gvk import PERSISTENTVOLUMES
@@ -15,7 +16,6 @@ from kctl.verbs.lib.clusters import NOT_EMPTY, one_line_errors
 from kctl.verbs.lib.passphrases import PASSPHRASE_FILE, passphrase
 from kctl.verbs.lib.session import GlobalFlags, Session, Verb, say, warn, with_session
 from kctl.verbs.lib.suggestions import AdvisingGroup
-from kubeling.text.columns import aligned
 
 MARK = 'storageclass.kubernetes.io/is-default-class'
 HEADER = ['NAME', 'FOR', 'STATUS', 'SIZE', 'USED', 'ENFORCED', 'NODE', 'PATH']

@@ -6,6 +6,8 @@ from typing import Any
 
 import orjson
 
+from kcore.columns import Columns
+
 
 class UsageError(Exception):
     """Wrong arguments that argparse cannot see."""
@@ -23,9 +25,7 @@ class Output:
                 self.object(dict(zip(columns, row, strict=True)))
             return
         lines = [[column.upper() for column in columns], *([_harmless(str(cell)) for cell in row] for row in rows)]
-        widths = [max(map(len, column)) for column in zip(*lines, strict=True)][:-1]
-        for *cells, last in lines:
-            print(*(cell.ljust(width) for cell, width in zip(cells, widths, strict=True)), last, sep='  ')
+        print(*Columns(padding=2, width_min=0).format(lines), sep='\n')
 
     def object(self, value: dict[str, Any]) -> None:
         if self.json:

@@ -11,10 +11,10 @@ from kapi.storage.base import StorageError
 from kapi.storage.etcd import settings
 from kapi.storage.etcd.driver import EtcdStorage
 from kapi.storage.etcd.members import EtcdMembers
+from kcore.columns import aligned
 from kcore.env import Env
 from kcore.network.tls import BadCertificate
 from kubeling.cluster.errors import ClusterError
-from kubeling.text.columns import aligned
 
 SCHEME = 'etcd://'
 NO_COMPACTION = 'this cluster does not compact etcd, so give etcd --auto-compaction-retention'

@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from kclient.blocking.manifests import Manifest
+from kcore.counts import counted
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.finder import cases
@@ -37,7 +38,6 @@ from kubeling.finder.running.workers import Failure, Workers, cores
 from kubeling.finder.tally import Tally
 from kubeling.finder.varying import Varying
 from kubeling.testing import UsageError, run
-from kubeling.text.counts import counted
 
 UNDISTURBED_RUNS = 3
 OnProgress = Callable[[Progress], None]

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, Concatenate, Self, get_args
 
 from kcore import tasks
+from kcore.counts import counted
 from kcore.env import Env
 from kcore.ip import join_address
 from kstore.client import StoreClient
@@ -32,7 +33,6 @@ from kubeling.localstore.history import NEVER, History, Recording, RecordingClie
 from kubeling.localstore.journal import FIRST_KEY, Journal
 from kubeling.localstore.members import HEAL_S, POLL_S, Member, kill
 from kubeling.localstore.model import Versions
-from kubeling.text.counts import counted
 
 MEMBERS_MAX = 25
 """The most members of a local store. Each has a proxy to every other one."""

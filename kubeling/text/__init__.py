@@ -1,1 +1,1 @@
-"""Text that people write and read: durations, aligned columns and explanations. This package is internal."""
+"""Text that people write and read: durations, templates and explanations. This package is internal."""

@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 from textwrap import indent
 
+from kcore.columns import aligned
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_time
-from kubeling.text.columns import aligned
 
 
 def explanation_lines(answer: Obj) -> Iterator[str]:

@@ -4,8 +4,8 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 
+from kcore.columns import Columns
 from kcore.meta.objects import Obj
-from kubeling.text.columns import Columns
 from kubeling.text.gotemplate import render
 
 

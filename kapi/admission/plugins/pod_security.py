@@ -25,6 +25,7 @@ from kapi.registry.strategy import Invalid
 from kapi.storage.cache import Cache
 from kapi.storage.scans import cost_of
 from kcore.contracts.programs import POD_NETWORK_ANNOTATION
+from kcore.counts import counted
 from kcore.features.gates import Gates
 from kcore.meta.gvk import NAMESPACES
 from kcore.meta.objects import Obj, annotations_of, labels_of, name_of, spec_of
@@ -133,7 +134,7 @@ class PodSecurity(Plugin):
         warnings = [f'existing pods in namespace "{name}" violate the new PodSecurity enforce level "{enforce}"']
         for reasons, names in sorted(faulty.items(), key=lambda f: f[1]):
             more = len(names) - 1
-            others = f' (and {more} other pod{"s" if more > 1 else ""})' if more else ''
+            others = f' (and {counted(more, "other pod")})' if more else ''
             warnings.append(f'{names[0]}{others}: {reasons}')
         return warnings
 

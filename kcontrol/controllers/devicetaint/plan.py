@@ -6,6 +6,7 @@ Source: pkg/controller/devicetainteviction.
 from collections.abc import Collection, Iterable, Iterator
 from datetime import datetime, timedelta
 
+from kcore.counts import counted
 from kcore.meta.devices import tolerates
 from kcore.meta.objects import Obj, namespace_of, spec_of
 from kcore.meta.times import parse_time
@@ -43,11 +44,11 @@ def left_s(taint: Obj, tolerated: int, now: datetime) -> float:
 
 def progress(pending: Collection[Obj], evicted: int) -> tuple[str, str, str]:
     """The status, reason and message of a NoExecute rule's condition. pending: the pods that it has yet to evict."""
-    done = f'{_counted(evicted, "pod")} evicted since starting the controller.' if evicted else ''
+    done = f'{counted(evicted, "pod")} evicted since starting the controller.' if evicted else ''
     if not pending:
         return 'False', 'Completed' if evicted else 'NotStarted', done
     verb = 'needs' if len(pending) == 1 else 'need'
-    need = f'{_counted(len(pending), "pod")} {verb} to be evicted in {_namespaces(pending)}.'
+    need = f'{counted(len(pending), "pod")} {verb} to be evicted in {_namespaces(pending)}.'
     return 'True', 'PodsPendingEviction', f'{need} {done}'.rstrip()
 
 
@@ -57,15 +58,11 @@ def forecast(published: int, allocated: int, pods: Collection[Obj]) -> tuple[str
     It reports once what NoExecute would evict.
     """
     message = (
-        f'{_counted(published, "published device")} selected. {_counted(allocated, "allocated device")} selected. '
-        f'{_counted(len(pods), "pod")} would be evicted in {_namespaces(pods)} if the effect was NoExecute. '
+        f'{counted(published, "published device")} selected. {counted(allocated, "allocated device")} selected. '
+        f'{counted(len(pods), "pod")} would be evicted in {_namespaces(pods)} if the effect was NoExecute. '
         'This information will not be updated again. Recreate the DeviceTaintRule to trigger an update.'
     )
     return 'False', 'NoEffect', message
-
-
-def _counted(count: int, what: str) -> str:
-    return f'{count} {what}' if count == 1 else f'{count} {what}s'
 
 
 def _namespaces(pods: Iterable[Obj]) -> str:

@@ -6,6 +6,7 @@ import click
 
 from kclient.blocking.errors import CommandError
 from kclient.kubefile import FILE_FIELDS, SECTIONS, Entry
+from kcore.columns import aligned
 from kcore.meta.objects import Obj
 from kctl import printers
 from kctl.verbs.config import setters
@@ -13,7 +14,6 @@ from kctl.verbs.config.store import Store, listed
 from kctl.verbs.lib import completing
 from kctl.verbs.lib.session import Family, Session, Verb, say, warn, with_session
 from kubeling.cluster.access import merging
-from kubeling.text.columns import aligned
 
 MASKS = {**{f'{field}-data': 'DATA+OMITTED' for field in FILE_FIELDS}, 'token': 'REDACTED', 'password': 'REDACTED'}
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from kclient.blocking.errors import CommandError, ObjectFailures, Refused
+from kcore.counts import counted
 from kcore.meta.gvk import BadNameError
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import completing, flags, kubectl_only, overrides
@@ -238,7 +239,7 @@ class Session:
         """With --warnings-as-errors, raise CommandError if the server has sent warnings."""
         count = len(self.http.warnings) if 'http' in self.__dict__ else 0
         if count and self.flags.overrides.get('warnings-as-errors') == 'true':
-            raise CommandError(f'{count} warning{"s" if count > 1 else ""} received')
+            raise CommandError(f'{counted(count, "warning")} received')
 
     @property
     def acting_as(self) -> tuple[tuple[str, str], ...]:

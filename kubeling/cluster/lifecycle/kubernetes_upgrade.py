@@ -11,13 +11,13 @@ import orjson
 from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.kubeconfig import load
+from kcore.columns import aligned
 from kcore.env import Env
 from kcore.features.choice import CHECK_PATH, RELEASE_PATH, ReleaseChoice, RequestedChoice, parse
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, condition_is, get_path, name_of
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
-from kubeling.text.columns import aligned
 
 CHECK_S = 120.0
 MOVE_S = 120.0

@@ -16,6 +16,7 @@ from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.kubeconfig import load
 from kcore.contracts.simulation import REAL_NODES, SIMULATED
+from kcore.counts import counted
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, NODES, SERVICEACCOUNTS
 from kcore.tasks import causes, start
@@ -30,7 +31,6 @@ from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S, STORE_START_S, UPSTREAM_START_S, Watcher, holds
 from kubeling.cluster.settings.components import all_components, name_of
 from kubeling.cluster.settings.layout import API_SERVER, CONTROLLER_MANAGER, PROGRAMS, SCHEDULER, Layout, Role
-from kubeling.text.counts import counted
 
 LOOK_S = 0.25
 """The time between two looks at the logs."""

@@ -9,11 +9,11 @@ import contextlib
 from kclient.api import Client
 from kclient.errors import ClientError, NotFound
 from kcore.contracts.simulation import SIMULATOR_LABEL, node_number, simulator_of
+from kcore.counts import counted
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import name_of
 from kubeling.cluster.errors import LeftRunning
 from kubeling.cluster.reports.progress import Progress
-from kubeling.text.counts import counted
 
 
 async def delete_surplus(client: Client, wanted: int, progress: Progress) -> None:

@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import dataclass
 
+from kcore.columns import aligned
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from kubeling.cluster.directory import hints, supervisors
@@ -15,7 +16,6 @@ from kubeling.cluster.machines.roster import change
 from kubeling.cluster.reports import status
 from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import MachineLayout
-from kubeling.text.columns import aligned
 
 
 @dataclass(frozen=True, slots=True)

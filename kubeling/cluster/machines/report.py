@@ -17,6 +17,7 @@ from typing import Any
 
 import orjson
 
+from kcore.columns import aligned
 from kcore.contracts.machines import NETWORK_ANNOTATION
 from kcore.contracts.private import machine_address
 from kcore.env import Env
@@ -29,7 +30,6 @@ from kubeling.cluster.machines.probe import Contact, probe
 from kubeling.cluster.machines.upgrade import unit_warnings
 from kubeling.cluster.machines.versions import Release
 from kubeling.cluster.settings.layout import MachineLayout, host_and_port
-from kubeling.text.columns import aligned
 
 COLUMNS = ('MACHINE', 'ADDRESS', 'STORE', 'API', 'MANAGER', 'NODE', 'PODS', 'NETWORK', 'VERSION', 'AGE')
 PRESSURES = ('DiskPressure', 'MemoryPressure', 'PIDPressure')

@@ -7,6 +7,7 @@ import os
 import orjson
 
 from kcore import __version__
+from kcore.columns import aligned
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from kcore.features.gates import DEFAULT
@@ -24,7 +25,6 @@ from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.machines.supervisor import WAKE, progress_file, request_file
 from kubeling.cluster.machines.versions import Release, obstacle
 from kubeling.cluster.settings.layout import MachineLayout
-from kubeling.text.columns import aligned
 
 STEP_S = 120.0
 """How long one step may take before the upgrade fails. An upgrade can be repeated."""

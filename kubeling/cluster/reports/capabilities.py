@@ -5,10 +5,10 @@ from collections.abc import Iterable
 
 import orjson
 
+from kcore.columns import aligned
 from kcore.contracts.capabilities import CAPABILITIES_ANNOTATION
 from kcore.meta.objects import Obj
 from kubeling.cluster.settings.layout import CONTAINER_VARIABLE
-from kubeling.text.columns import aligned
 
 HEADER = ('CONTAINERS', 'ON THIS MACHINE', 'TO CHANGE IT, AS ROOT')
 REMEDY_CHARS_MAX = 40

@@ -12,6 +12,7 @@ import psutil
 from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.kubeconfig import load
+from kcore.columns import aligned
 from kcore.contracts.simulation import REAL_NODES, node_name, nodes_of
 from kcore.env import Env, aiohttp_internals
 from kcore.meta.gvk import LEASES, NODES
@@ -35,7 +36,6 @@ from kubeling.cluster.reports.narration import holder_of
 from kubeling.cluster.settings.components import SHARED_PROCESS, Component, all_components, name_of, title_of
 from kubeling.cluster.settings.layout import Layout, host_and_port
 from kubeling.gaps import GapReport
-from kubeling.text.columns import aligned
 
 COLUMNS = ('NAME', 'STATE', 'PID', 'AGE', 'RSS', 'ADDRESS')
 ASK_TIMEOUT_S = 3.0

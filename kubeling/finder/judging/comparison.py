@@ -8,13 +8,13 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from kcore.counts import counted
 from kubeling.finder.judging import health
 from kubeling.finder.judging.masks import Mask
 from kubeling.finder.judging.names import Names
 from kubeling.finder.judging.records import IN_USE, UNDONE, Effect, Item, Key, Record, State
 from kubeling.finder.options import FaultKind
 from kubeling.finder.results import Severity
-from kubeling.text.counts import counted
 
 DATA = frozenset({'persistentvolumeclaims', 'persistentvolumes', 'namespaces'})
 """The resources whose deletion loses data. That of a Secret does so only if its content does not come back."""

@@ -4,10 +4,10 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
+from kcore.counts import counted
 from kubeling.finder.judging.records import Record, joined
 from kubeling.finder.model import Step
 from kubeling.finder.results import Finding, Severity, Trial, Verdict
-from kubeling.text.counts import counted
 
 INSISTS = 3
 """An operator that tries something this often needs it, unless it gives up after its start and does its work."""

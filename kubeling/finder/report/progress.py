@@ -4,11 +4,11 @@ import os
 import shutil
 from typing import TextIO
 
+from kcore.counts import counted
 from kcore.escaping import raw
 from kcore.meta.times import human_duration
 from kubeling.finder.report.printable import printable
 from kubeling.finder.results import Progress, Severity
-from kubeling.text.counts import counted
 
 LOG_INTERVAL_S = 15.0
 _ERASE_LINE = '\r\x1b[K'

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from enum import IntEnum
 from pathlib import Path
 
+from kcore.counts import counted
 from kcore.meta.times import human_duration
 from kubeling.finder.options import FINDINGS_DIRECTORY, FaultKind
 from kubeling.finder.results import Finding, Result, Severity, Trial, Verdict
-from kubeling.text.counts import counted
 
 _USUAL_OUTCOMES = ('passed', 'alarm', 'not reached')
 _TELLING_FIRST = (

@@ -3,10 +3,10 @@
 import textwrap
 from collections.abc import Iterator, Sequence
 
+from kcore.columns import aligned
 from kubeling.finder.report.printable import printable
 from kubeling.finder.report.summary import Report, fault_and_step
 from kubeling.finder.results import Entry, Finding, Verdict
-from kubeling.text.columns import aligned
 
 ITEMS_MAX = 4
 """The most items of a list that the text shows. The web page has all, and has whole lines."""

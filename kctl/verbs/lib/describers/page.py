@@ -1,12 +1,9 @@
-"""A page of a description: indented lines whose tab-separated cells line up, and the parts that many kinds share.
-
-Alignment follows Go's tab writer, since the layout of `kubectl describe` is a product of it: a column is as wide as its
-widest cell in a run of consecutive lines that have a further cell after it.
-"""
+"""A page of a description: indented lines whose tab-separated cells line up, and the parts that many kinds share."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from kcore.columns import Columns
 from kcore.env import Env
 from kcore.escaping import for_terminal
 from kcore.meta.objects import Obj
@@ -18,25 +15,9 @@ ANNOTATION_CHARS_MAX = 140
 HIDDEN_ANNOTATIONS = ('kubectl.kubernetes.io/last-applied-configuration',)
 
 
-def tabulate(lines: Sequence[str], padding: int = PADDING) -> str:
+def tabulate(lines: Sequence[str]) -> str:
     """Align the tab-separated cells of lines as columns."""
-    cells = [line.split('\t') for line in lines]
-    widths = [[0] * len(row) for row in cells]
-    for column in range(max((len(row) for row in cells), default=0)):
-        start = 0
-        while start < len(cells):
-            end = start
-            while end < len(cells) and len(cells[end]) > column + 1:
-                end += 1
-            width = max((len(cells[i][column]) for i in range(start, end)), default=0) + padding
-            for i in range(start, end):
-                widths[i][column] = width
-            start = max(end, start + 1)
-    padded = (
-        [*(c.ljust(w) for c, w in zip(row[:-1], wide, strict=False)), row[-1]]
-        for row, wide in zip(cells, widths, strict=True)
-    )
-    return '\n'.join(''.join(row) for row in padded)
+    return '\n'.join(Columns(padding=PADDING, width_min=0).format(line.split('\t') for line in lines))
 
 
 class Page:

@@ -17,6 +17,7 @@ from pathlib import Path
 from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore import gitignore, imports
+from kcore.counts import counted
 from kcore.env import Env
 from kcore.ip import join_ranges
 from kcore.meta.gvk import ENDPOINTSLICES, PODS, Resource
@@ -43,7 +44,6 @@ from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import family_option
 from kubeling.cluster.settings.overrides import Overrides, override
-from kubeling.text.counts import counted
 
 STAGE = '.unpacking'
 NAMED_MAX = 3

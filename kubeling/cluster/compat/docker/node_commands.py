@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from kclient.blocking.errors import CommandError
+from kcore.columns import Columns
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from knode.images.door.registry_settings import hostfiles
@@ -18,7 +19,6 @@ from kubeling.build.descriptions import NONE, size_text
 from kubeling.build.local import parse_image_name
 from kubeling.cluster.compat.docker.containers import KindNode
 from kubeling.cluster.compat.docker.refusals import ON_NODE, Unsupported
-from kubeling.text.columns import Columns
 
 _HOST_FOLDER = r'/etc/containerd/certs\.d/+(\w[\w.:-]*)'
 _HOSTS_FILE = re.compile(rf'{_HOST_FOLDER}/+hosts\.toml')

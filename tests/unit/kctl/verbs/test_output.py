@@ -4,10 +4,10 @@ import pytest
 import yaml
 
 from kclient.blocking.errors import CommandError, Refused
+from kcore.columns import aligned
 from kctl import printers
 from kctl.verbs.lib.describers.generic import words
 from kctl.verbs.lib.describers.page import tabulate
-from kubeling.text.columns import aligned
 from kubeling.text.durations import parse_seconds
 
 
