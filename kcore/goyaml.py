@@ -56,7 +56,7 @@ It reads a float that overflows as text too.
 """
 _DIGITS_MAX = 100
 """The longest text that is parsed as an integer."""
-_EMITTER: Any = getattr(yaml, 'CSafeDumper', yaml.SafeDumper)
+_EMITTER: Any = yaml.CSafeDumper
 _PIECE_EVENTS = 2_000
 _BLOCK_DEPTH_MAX = 64
 """Text of several lines is a block down to this depth. Each line is indented, so a deeper one is quoted instead."""

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 from kcore import heap, log, loop_delay
 from kcore.env import Env
+from kcore.env.loop import Loop
 from kcore.env.openfiles import raise_open_files
 from kcore.priority import prefer_latency
 from kcore.tasks import until_signalled
@@ -32,8 +33,8 @@ Ready = Callable[[], None]
 type Run[C: Config] = Callable[[C, Env, Ready], Awaitable[None]]
 
 
-def main[C: 'Config'](component: str, run: Run[C], config: C, *, ready: Ready = lambda: None) -> int:
-    """Run a component on uvloop (where there is one) until it ends or is signalled. Returns the exit code."""
+def main[C: Config](component: str, run: Run[C], config: C, *, ready: Ready = lambda: None) -> int:
+    """Run a component on uvloop until it ends or is signalled. Returns the exit code."""
     keep_descriptors()
     raise_open_files()
     log.setup(component, level=config.log_level)
@@ -54,7 +55,7 @@ def main[C: 'Config'](component: str, run: Run[C], config: C, *, ready: Ready = 
         with while_serving:
             await run(config, Env.real(), serving)
 
-    with asyncio.Runner(loop_factory=_loop_factory()) as runner:
+    with asyncio.Runner(loop_factory=Loop) as runner:
         return runner.run(until_signalled(body()))
 
 
@@ -68,11 +69,3 @@ def keep_descriptors() -> None:
             with contextlib.suppress(OSError):  # that of the list itself
                 if number > 2:
                     os.set_inheritable(number, False)
-
-
-def _loop_factory() -> Callable[[], asyncio.AbstractEventLoop] | None:
-    try:
-        from kcore.env.loop import Loop  # noqa: PLC0415 — uvloop is absent on Windows
-    except ImportError:
-        return None
-    return Loop

@@ -18,7 +18,7 @@ def positions(text: bytes | str, paths: Iterable[str], document: int | None = No
     The text must have been loaded by `kcore.goyaml`, which limits its depth.
     """
     try:
-        roots = list(yaml.compose_all(text, getattr(yaml, 'CSafeLoader', yaml.SafeLoader)))
+        roots = list(yaml.compose_all(text, yaml.CSafeLoader))
     except yaml.YAMLError:  # some JSON is not YAML
         roots = []
     roots = roots if document is None else roots[document : document + 1]

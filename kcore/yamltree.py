@@ -21,7 +21,6 @@ _TEXT_PER_WEIGHT = 64
 """Each value weighs 1, and a text weighs 1 more for this many characters."""
 _WEIGHT_EFFORT = 8
 """What the reader's caller will spend on a weight of 1, in the unit of `kcore.effort`."""
-_PARSER = getattr(yaml, 'CSafeLoader', yaml.SafeLoader)
 MERGE = object()
 """The value of the plain scalar `<<`."""
 
@@ -83,7 +82,7 @@ def _too_deep(event: yaml.Event) -> Refused:
 
 def _events(text: bytes | str) -> Iterator[yaml.Event]:
     try:
-        yield from yaml.parse(text, Loader=_PARSER)
+        yield from yaml.parse(text, Loader=yaml.CSafeLoader)
     except yaml.MarkedYAMLError as e:
         # The scanner of PyYAML 6.0.5 has a limit of 1,000 levels. It reads ahead, so that can come before ours.
         if e.problem == 'exceeded maximum nesting depth':
