@@ -3,7 +3,6 @@
 Source: BuildKit's Dockerfile reference, and its frontend/dockerfile/parser and instructions.
 """
 
-import codecs
 import json
 import re
 from collections.abc import Iterator
@@ -101,8 +100,6 @@ def decode(data: bytes) -> str:
     """The text of a file as an editor saves it: with or without a byte order mark, with either line ending."""
     if len(data) > BYTES_MAX:
         raise BuildError(f'the file has more than {BYTES_MAX} bytes')
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        data = data.decode('utf-16', 'replace').encode()
     return data.decode('utf-8-sig', 'surrogateescape').replace('\r\n', '\n')
 
 

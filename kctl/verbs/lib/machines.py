@@ -30,7 +30,7 @@ def secret_from(file: Path, option: str, what: str, env: Env) -> str:
         if sys.stdin.isatty():
             return str(click.prompt(what, hide_input=True, err=True)).strip()
         line = sys.stdin.buffer.readline(FILE_BYTES_MAX + 1)  # the next line may be another secret
-        return read_whole(io.BytesIO(line), 'standard input', FILE_BYTES_MAX).decode().strip()
+        return read_whole(io.BytesIO(line), 'standard input', FILE_BYTES_MAX).decode('utf-8-sig').strip()
     except (OSError, UnicodeDecodeError) as e:
         raise CommandError(f'{option}: {e}') from None
 

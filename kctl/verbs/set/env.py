@@ -1,6 +1,5 @@
 """`kctl set env`: the environment variables of containers. Source: kubectl pkg/cmd/set/set_env.go, set/env."""
 
-import os
 import re
 from collections.abc import Iterator
 from typing import Any
@@ -74,7 +73,8 @@ def _parse(changes: list[str]) -> tuple[list[Obj], set[str]]:
     removed = set()
     for text in changes:
         if text == '-':
-            lines = (line.partition('#')[0] for line in os.fsdecode(read_input()).removeprefix('\ufeff').splitlines())
+            given = read_input().decode('utf-8-sig', 'surrogateescape')
+            lines = (line.partition('#')[0] for line in given.splitlines())
             pairs += [values.pair(line, 'environment variable') for line in lines if '=' in line]
         elif '=' in text or not text.endswith('-'):
             pairs.append(values.pair(text, 'environment variable'))

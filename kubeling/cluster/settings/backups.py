@@ -9,8 +9,6 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import Overrides
 
-BOM = '\ufeff'
-
 
 def check_if_given(layout: Layout, given: Overrides, env: Env) -> None:
     """Check the schedule if the command changes it. Raises ClusterError.
@@ -51,7 +49,7 @@ def check(layout: Layout, env: Env) -> None:
 def passphrase_of(layout: Layout, env: Env) -> str:
     """The passphrase of scheduled backups. Raises ClusterError."""
     try:
-        found = env.disk.read(Path(layout.settings.backup_passphrase_file)).decode().removeprefix(BOM).strip()
+        found = env.disk.read(Path(layout.settings.backup_passphrase_file)).decode('utf-8-sig').strip()
     except (OSError, UnicodeDecodeError) as e:
         raise ClusterError(f'--backup-passphrase-file: {e}.') from None
     if not found:

@@ -26,7 +26,6 @@ from kcore.env.disk import full_sync
 from kcore.meta.objects import Obj
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import sealing
-from kubeling.cluster.settings.backups import BOM
 
 FORMAT = 2
 BEGIN = b'B'
@@ -166,7 +165,7 @@ def reading(path: Path, passphrase: str) -> Iterator[tuple[Obj, Iterator[Part]]]
                 head = _object(next(chunks, b''))
             except sealing.Unreadable:  # in format 1, a passphrase can begin with its file's byte order mark
                 stream.seek(0)
-                chunks = sealing.chunks(stream, BOM + passphrase)
+                chunks = sealing.chunks(stream, f'\ufeff{passphrase}')
                 head = _object(next(chunks, b''))
             version = head.get('format', 1)
             if version not in (1, FORMAT):
