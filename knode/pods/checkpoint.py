@@ -4,7 +4,7 @@ One JSON file a pod, in the pod's directory, with a checksum. Written before the
 was ended is synced: a power cut ends every container anyway, and `salvage` rebuilds what is lost or damaged.
 """
 
-from dataclasses import astuple, dataclass, replace
+from dataclasses import astuple, dataclass, fields, replace
 from pathlib import Path
 
 import orjson
@@ -12,11 +12,12 @@ import structlog
 
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from kcore.statefile import Damaged, add_checksum, verify_checksum
+from kcore.statefile import add_checksum, verify_checksum
 from knode.images.layers.removal import remove_tree
 from knode.pods.model import PodFailure
 from knode.pods.prepared_claims import Claim
 from knode.runtime.driver import Handle
+from knode.runtime.records import parse_record
 
 log = structlog.get_logger('knode.checkpoint')
 
@@ -51,7 +52,7 @@ class Checkpoint:
                 'pod': self.pod,
                 'address': self.address,
                 'start_time': self.start_time,
-                'handle': self.handle.to_json() if self.handle else None,
+                'handle': self.handle,
                 'verdict': astuple(self.failure) if self.failure else None,
                 'level': self.level,
                 'claims': self.claims,
@@ -62,18 +63,11 @@ class Checkpoint:
 
     @classmethod
     def from_json(cls, data: bytes) -> Checkpoint:
+        """A stored checkpoint. Raises KeyError, TypeError and ValueError."""
         raw = verify_checksum(data)
-        handle = raw['handle'] and Handle.from_json({'address': raw['address'], **raw['handle']})
-        return cls(
-            raw['pod'],
-            raw['address'],
-            raw['start_time'],
-            handle,
-            PodFailure(*raw['verdict']) if raw['verdict'] else None,
-            raw.get('level', ''),
-            claims=tuple(raw.get('claims', ())),
-            volume_groups=tuple(raw.get('volume_groups', ())),
-        )
+        handle = raw['handle'] and {'address': raw['address'], 'traced_policies': False, **raw['handle']}
+        failure = raw['verdict'] and dict(zip((f.name for f in fields(PodFailure)), raw['verdict'], strict=False))
+        return parse_record(cls, raw | {'handle': handle, 'failure': failure})
 
 
 class Checkpoints:
@@ -107,7 +101,7 @@ class Checkpoints:
                 )
             except FileNotFoundError, NotADirectoryError:
                 continue
-            except (Damaged, KeyError, TypeError) as e:
+            except (KeyError, TypeError, ValueError) as e:
                 log.error('pod checkpoint is damaged', directory=name, err=str(e))
         return found
 

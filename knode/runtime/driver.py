@@ -7,11 +7,12 @@ is one module and one line in `knode.runtime.registry`. Source: nomad plugins/dr
 
 import socket
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import asdict, dataclass, field, fields
+from dataclasses import dataclass, field, fields
 from typing import Any, Protocol
 
 from knode.node.linux.userns import UserIdMode
 from knode.runtime.facts import AttemptFacts
+from knode.runtime.records import parse_record
 
 UNSEEN_CODE = 255
 UNSEEN_REASON = 'Unknown'
@@ -76,14 +77,6 @@ class Handle:
     traced_policies: bool = True
     """Whether the sandbox's tracer, if it has one, applies NetworkPolicies. False for a record without this key."""
 
-    def to_json(self) -> dict[str, Any]:
-        return asdict(self)
-
-    @classmethod
-    def from_json(cls, data: Mapping[str, Any]) -> Handle:
-        data = {'traced_policies': False, **data}
-        return cls(**{f.name: data[f.name] for f in fields(cls) if f.name in data})
-
 
 @dataclass(frozen=True, slots=True)
 class ContainerRecord:
@@ -113,7 +106,8 @@ class ContainerRecord:
 
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> ContainerRecord:
-        return cls(**{k: v for k, v in data.items() if k != 'meta'}, facts=AttemptFacts.from_json(data['meta']))
+        """A record of the shim. Raises ValueError."""
+        return parse_record(cls, {**data, 'facts': data['meta']})
 
     @property
     def running(self) -> bool:

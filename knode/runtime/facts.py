@@ -4,7 +4,7 @@ The runtime driver keeps the facts with the attempt's record. In `shim.json` and
 called `meta`; unknown fields of it are ignored, and defaults are left out.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from typing import Any
 
@@ -32,7 +32,7 @@ class AttemptFacts:
     """How often all containers of the pod were restarted before this attempt."""
     noticed_at_once: bool = False
     """Whether the container is simulated, and its script says that it outlives `NOTICE_S`."""
-    volume_images: Sequence[str] = ()
+    volume_images: tuple[str, ...] = ()
     """The ids of the images that the container mounts as volumes."""
 
     user: Mapping[str, Any] | None = None
@@ -43,11 +43,11 @@ class AttemptFacts:
     """The number of the container's mounts; 0 if it shares the node's mount namespace."""
     own_root: bool = False
     """Whether the container's root is made of an image's layers."""
-    cgroups: Sequence[str] = ()
+    cgroups: tuple[str, ...] = ()
     """The files by which a process enters its control groups."""
     limit_files: bool = False
     """Whether plain files state the container's limits (`knode.runtime.limit_files`)."""
-    limits: Sequence[int] = ()
+    limits: tuple[int, ...] = ()
     """The values of the `Limits` that were written to the container's control groups or limit files."""
 
     ready: bool | None = None
@@ -58,19 +58,10 @@ class AttemptFacts:
     post_start_error: str = ''
     switch_error: str = ''
     """Why a process does not see the user that it has switched to, on a node with one user id."""
-    refused_calls: Sequence[str] = ()
+    refused_calls: tuple[str, ...] = ()
     """The system calls that a traced container has tried, and that its sandbox cannot provide."""
     reason: str = ''
     """Why the agent killed the container."""
 
     def to_json(self) -> dict[str, Any]:
         return {f.name: value for f in fields(self) if (value := getattr(self, f.name)) != f.default}
-
-    @classmethod
-    def from_json(cls, data: Mapping[str, Any]) -> AttemptFacts:
-        known: dict[str, Any] = {name: data[name] for name in _NAMES & data.keys()}
-        known |= {name: tuple(value) for name, value in known.items() if isinstance(value, list)}
-        return cls(**known)
-
-
-_NAMES = frozenset(f.name for f in fields(AttemptFacts))

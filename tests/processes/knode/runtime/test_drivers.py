@@ -160,7 +160,7 @@ async def test_the_agents_facts_are_kept_with_the_record(subject):
 async def test_a_living_sandbox_is_recovered_by_its_handle(subject):
     handle = await subject.open()
     r = await subject.start(handle, 'lasts')
-    assert await subject.driver.recover(Handle.from_json(handle.to_json()), lambda: None)
+    assert await subject.driver.recover(handle, lambda: None)
     assert subject.record(handle, r.id).running
 
 

@@ -102,7 +102,7 @@ async def test_a_new_agent_adopts_by_handle_and_learns_exit_codes(rig, env, even
     await rig.driver.close()
     await eventually(lambda: not Path(f'/proc/{ends.pid}').exists())
     later = ProcessDriver(env)
-    assert await later.recover(Handle.from_json(handle.to_json()), lambda: None)
+    assert await later.recover(handle, lambda: None)
     codes = {r.name: (r.running, r.exit_code) for r in later.observe(handle)}
     assert codes == {'a': (True, 0), 'b': (False, 5)}
     assert {r.pid for r in later.observe(handle)} == {lives.pid, ends.pid}

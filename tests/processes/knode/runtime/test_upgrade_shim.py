@@ -10,7 +10,7 @@ import pytest
 from knode.node.errors import RunError, ShimError
 from knode.pods.execute import capture
 from knode.runtime import zygote
-from knode.runtime.driver import ContainerSpec, Handle
+from knode.runtime.driver import ContainerSpec
 from knode.runtime.process import ProcessDriver
 from knode.runtime.shim.liveness import is_running
 from tests.support.knode.fixtures import Rig, processes_below
@@ -44,7 +44,7 @@ async def test_a_pod_with_a_shim_of_protocol_1_runs_on_and_can_be_stopped_but_ge
     monkeypatch.undo()
     new = Rig(env, ProcessDriver(env), tmp_path)
     await new.driver.prepare()
-    assert await new.driver.recover(Handle.from_json(handle.to_json()), new.changed)
+    assert await new.driver.recover(handle, new.changed)
     first = new.record(handle, 'a0')
     with pytest.raises(ShimError, match='replace the pod'):
         await capture(new.driver, handle, first, ['true'])

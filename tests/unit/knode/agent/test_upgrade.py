@@ -46,3 +46,8 @@ def test_the_records_of_an_older_release_survive_a_round_trip(records):
         assert ContainerRecord.from_json(record.to_json()) == record
         assert record.facts.ready is before['meta'].get('ready')
         assert record.facts.backoff_s == before['meta']['backoff_s']
+
+
+def test_a_record_keeps_a_message_that_is_not_utf_8(records):
+    message = b'/bin/caf\xe9: not found'.decode(errors='surrogateescape')
+    assert ContainerRecord.from_json(records[0].to_json() | {'message': message}).message == message

@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from kcore.env import Env
 from kcore.features.gates import DEFAULT
 from kcore.metrics import render
 from knode.node.errors import NodeError, VolumeError
@@ -122,5 +123,12 @@ async def test_a_sandbox_that_fails_leaves_an_event_and_nothing_else(opening, *,
 def test_a_checkpoint_keeps_all_that_a_new_agent_needs(make_pod):
     handle = Handle('process', 'u1', '/pods/u1', 1, 2, '127.64.0.2', own_network=True)
     failure = PodFailure('Evicted', 'why', 3.0, 'TerminationByKubelet', 'text', refused=True)
-    saved = Checkpoint(make_pod(), '127.64.0.2', 'T', handle, failure, 'baseline', ({'name': 'claim'},), (5,))
+    claim = {'entry': 'gpu', 'name': 'claim', 'uid': 'c1', 'plugins': [], 'devices': [], 'ready': True}
+    saved = Checkpoint(make_pod(), '127.64.0.2', 'T', handle, failure, 'baseline', (claim,), (5,))
     assert Checkpoint.from_json(saved.to_json()) == saved
+
+
+async def test_a_checkpoint_with_a_value_of_the_wrong_type_counts_as_damaged(make_pod, tmp_path):
+    checkpoints = Checkpoints(Env.real(), tmp_path)
+    await checkpoints.save(Checkpoint(make_pod(), handle=Handle('process', 'u1', '/pods/u1', None, 2)))
+    assert checkpoints.load() == []
