@@ -2,6 +2,9 @@
 
 import os
 import socket
+from collections.abc import Callable
+from threading import Thread
+from typing import Any, NoReturn
 
 BACKLOG = 128
 
@@ -15,6 +18,12 @@ def listen_address() -> tuple[socket.AddressFamily, str]:
 def listen(port: int) -> socket.socket:
     family, host = listen_address()
     return socket.create_server((host, port), family=family, backlog=BACKLOG, dualstack_ipv6=family == socket.AF_INET6)
+
+
+def accept(server: socket.socket, serve: Callable[[socket.socket, Any], object]) -> NoReturn:
+    """Serve each connection in a thread of its own. `serve` gets the socket and the peer's address."""
+    while True:
+        Thread(target=serve, args=server.accept(), daemon=True).start()
 
 
 def plain(host: str) -> str:

@@ -4,15 +4,15 @@ Source: pkg/proxy/healthcheck/service_health.go. One short answer to whatever is
 """
 
 import asyncio
-from typing import cast
 
 import orjson
+from aiohttp import web
 
 from knode.network.proxy.model import Address, Health
 from knode.network.proxy.sockets import listen_tcp
 
-HEAD_BYTES_MAX = 8 * 1024
-"""A request longer than this is not answered."""
+HEADERS_MAX = 32
+"""A request with more headers, or with one of more than aiohttp's 8 KiB, gets 400."""
 PATIENCE_S = 5.0
 """A request that is not complete after this time is not answered."""
 
@@ -26,7 +26,8 @@ class HealthPort:
 
     async def start(self) -> None:
         loop = asyncio.get_running_loop()
-        self._server = await loop.create_server(lambda: _Answer(self), sock=self._sock)
+        http = web.Server(self._answer)
+        self._server = await loop.create_server(lambda: _BriefConnection(http), sock=self._sock)
 
     def close(self) -> None:
         if self._server is None:
@@ -35,7 +36,7 @@ class HealthPort:
             self._server.get_loop().remove_reader(self._sock)
             self._server.get_loop().call_soon(self._server.close)
 
-    def answer(self) -> bytes:
+    async def _answer(self, request: web.BaseRequest) -> web.Response:
         namespace, _, name = self.health.service.partition('/')
         body = orjson.dumps(
             {
@@ -44,31 +45,21 @@ class HealthPort:
                 'serviceProxyHealthy': True,
             }
         )
-        status = '200 OK' if self.health.local else '503 Service Unavailable'
-        head = (
-            f'HTTP/1.1 {status}\r\nContent-Type: application/json\r\nX-Content-Type-Options: nosniff\r\n'
-            f'X-Load-Balancing-Endpoint-Weight: {self.health.local}\r\nContent-Length: {len(body)}\r\n'
-            'Connection: close\r\n\r\n'
-        )
-        return head.encode() + body
+        response = web.Response(body=body, status=200 if self.health.local else 503, content_type='application/json')
+        response.headers['X-Content-Type-Options'] = 'nosniff'
+        response.headers['X-Load-Balancing-Endpoint-Weight'] = str(self.health.local)
+        response.force_close()
+        return response
 
 
-class _Answer(asyncio.Protocol):
-    def __init__(self, port: HealthPort) -> None:
-        self._port = port
-        self._head = b''
+class _BriefConnection(web.RequestHandler):
+    """A connection of aiohttp that ends after PATIENCE_S, whatever its client sends."""
 
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._transport = cast(asyncio.Transport, transport)  # uvloop's transports are no subclasses of it
-        self._timer = asyncio.get_running_loop().call_later(PATIENCE_S, self._transport.abort)
+    def __init__(self, http: web.Server) -> None:
+        loop = asyncio.get_running_loop()
+        super().__init__(http, loop=loop, access_log=None, max_headers=HEADERS_MAX, auto_decompress=False)
+        self._deadline = loop.call_later(PATIENCE_S, self.force_close)
 
-    def data_received(self, data: bytes) -> None:
-        self._head += data
-        if b'\r\n\r\n' in self._head:
-            self._transport.write(self._port.answer())
-            self._transport.close()
-        elif len(self._head) > HEAD_BYTES_MAX:
-            self._transport.abort()
-
-    def connection_lost(self, exc: Exception | None) -> None:
-        self._timer.cancel()
+    def connection_lost(self, exc: BaseException | None) -> None:
+        self._deadline.cancel()
+        super().connection_lost(exc)

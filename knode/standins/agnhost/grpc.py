@@ -5,7 +5,7 @@ import struct
 from threading import Event, Timer
 
 from knode.standins.agnhost import flag
-from knode.standins.agnhost.http import accept
+from knode.standins.sockets import accept, listen
 
 PREFACE_BYTES = 24
 DATA = 0
@@ -21,7 +21,8 @@ def serve(args: list[str]) -> int:
     delay = float(flag(args, 'delay-unhealthy-sec', '-1'))
     if delay >= 0:
         Timer(delay, healthy.clear).start()
-    return accept(int(flag(args, 'port', '5000')), lambda c, peer: _answer(c, healthy))
+    with listen(int(flag(args, 'port', '5000'))) as server:
+        accept(server, lambda c, peer: _answer(c, healthy))
 
 
 def _answer(connection: socket.socket, healthy: Event) -> None:

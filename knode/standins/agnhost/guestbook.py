@@ -10,7 +10,8 @@ from threading import Thread
 from urllib.parse import parse_qs, urlencode, urlsplit
 
 from knode.standins.agnhost import flag
-from knode.standins.agnhost.http import Answer, host, serve
+from knode.standins.agnhost.http import host, serve
+from knode.standins.answering import Answer
 
 PRIMARY = 'agnhost-primary'
 REPLICA = 'agnhost-replica'

@@ -1,16 +1,13 @@
-"""agnhost subcommands that answer HTTP, on bare sockets as in `knode.standins.hello`."""
+"""agnhost subcommands that answer HTTP."""
 
 import os
-import socket
 from collections.abc import Callable
 from threading import Event, Thread, Timer
 
 from knode.standins.agnhost import flag
+from knode.standins.answering import Answer, Request, serve_http
 from knode.standins.sockets import host_port, listen
 
-Answer = tuple[int, bytes]
-LINE_BYTES_MAX = 64 * 1024
-BODY_BYTES_MAX = 1 << 20
 LIVE_S = 10.0
 """How long `agnhost liveness` reports health at /healthz. It answers with 500 from then on."""
 
@@ -60,29 +57,11 @@ def serve(port: int, answer: Callable[[str, str, dict[str, str]], Answer]) -> in
     `answer` gets the target, the peer's ip:port and lower-case headers.
     """
 
-    def one(connection: socket.socket, peer: str) -> None:
-        try:
-            with connection, connection.makefile('rb') as lines:
-                line = lines.readline(LINE_BYTES_MAX).decode('latin-1').split()
-                headers = {}
-                while header := lines.readline(LINE_BYTES_MAX).decode('latin-1').strip():
-                    name, _, value = header.partition(':')
-                    headers[name.lower()] = value.strip()
-                if len(line) < 2:
-                    return
-                lines.read(min(int(headers.get('content-length', '0')), BODY_BYTES_MAX))
-                code, body = answer(line[1], peer, headers)
-                print(f'{line[0]} {line[1]} {code}', flush=True)
-                head = f'HTTP/1.1 {code} x\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n'
-                connection.sendall(head.encode() + (b'' if line[0] == 'HEAD' else body))
-        except OSError, ValueError:  # the peer is gone, or does not speak HTTP
-            return
+    def logged(request: Request) -> Answer:
+        headers = {name.lower(): value for name, value in request.headers.items()}
+        status, body = answer(request.path, host_port(*request.client_address[:2]), headers)
+        print(f'{request.command} {request.path} {status}', flush=True)
+        return status, body
 
-    return accept(port, one)
-
-
-def accept(port: int, one: Callable[[socket.socket, str], None]) -> int:
     with listen(port) as server:
-        while True:
-            connection, peer = server.accept()
-            Thread(target=one, args=(connection, host_port(*peer[:2])), daemon=True).start()
+        serve_http(server, logged, keep_alive=False)

@@ -10,7 +10,8 @@ from threading import Thread, Timer
 from urllib.parse import parse_qs, quote, urlsplit
 
 from knode.standins.agnhost import flag
-from knode.standins.agnhost.http import Answer, hostname, serve
+from knode.standins.agnhost.http import hostname, serve
+from knode.standins.answering import Answer
 from knode.standins.sockets import host_port, listen_address
 
 DIAL_S = 5.0

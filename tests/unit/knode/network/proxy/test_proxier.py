@@ -242,10 +242,20 @@ def test_the_health_check_port_answers_on_the_event_loop_of_an_agent():
             await port.start()
             reader, writer = await asyncio.open_connection(NODE, 31000)
             with contextlib.closing(writer):
-                writer.write(b'GET /healthz HTTP/1.1\r\n\r\n')
-                return await reader.readline()
+                writer.write(b'GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n')
+                return await reader.read()
 
-    assert loops.run(asyncio.wait_for(ask(), 30)) == b'HTTP/1.1 200 OK\r\n'
+    assert loops.run(asyncio.wait_for(ask(), 30)).startswith(b'HTTP/1.1 200 OK\r\n')
+
+
+async def test_the_health_check_port_ends_a_connection_whose_request_does_not_end(monkeypatch):
+    monkeypatch.setattr('knode.network.proxy.health.PATIENCE_S', 0.01)
+    with contextlib.closing(HealthPort((NODE, 31000), Health('d/s', 1))) as port:
+        await port.start()
+        reader, writer = await asyncio.open_connection(NODE, 31000)
+        with contextlib.closing(writer), contextlib.suppress(ConnectionResetError):
+            writer.write(b'GET /healthz HTTP/1.1\r\n')
+            assert await asyncio.wait_for(reader.read(), 30) == b''
 
 
 async def test_a_local_external_policy_refuses_outsiders_but_leads_pods_to_other_nodes(world):
