@@ -63,6 +63,13 @@ def _in_block(block: Obj, address: str) -> bool:
     return not address or (ip_address(address) in whole and not any(ip_address(address) in n for n in exceptions))
 
 
+def seeks_an_ingress(peer: Obj) -> bool:
+    """Whether a peer's labels suggest an ingress controller, as `ingress-nginx` does."""
+    selectors = (from_label_selector(peer[field]) for field in ('namespaceSelector', 'podSelector') if peer.get(field))
+    rules = (rule for selector in selectors for rule in selector.requirements)
+    return any('ingress' in word for rule in rules for word in (rule.key, *rule.values))
+
+
 async def why_empty(reader: Inquiry, policy: Obj, peer: Obj) -> str:
     """A clause that says why the peer matches nothing. Empty if it matches a pod, or may do so."""
     if peer.get('ipBlock'):

@@ -142,6 +142,6 @@ async def mistakes(reader: Inquiry, ref: Ref, policy: Obj) -> Findings:
                     'Correct its selectors, unless those pods come later. '
                     f'Every namespace has its name in the label {NAME_LABEL}.',
                 ]
-                if 'ingress' in why:
+                if peers.seeks_an_ingress(peer):
                     advice.append(f'This peer is the built-in ingress: `{_peer_for(built_in("")[1])}`.')
                 yield Finding(ref, 'EmptyPeer', message, (), advice)

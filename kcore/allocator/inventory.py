@@ -20,6 +20,13 @@ Counters = dict[tuple[str, str], Decimal]
 """Amounts by counter set and counter."""
 
 
+class SelectorFailure(NamedTuple):
+    """Why a CEL selector has no result for a device."""
+
+    message: str
+    lacks_key: bool = False
+
+
 class DeviceId(NamedTuple):
     driver: str
     pool: str
@@ -43,7 +50,7 @@ class Device:
     taints: list[Obj]
     """The taints that keep requests off, including those of DeviceTaintRules."""
     counters: Counters
-    verdicts: dict[str, bool | str] = field(default_factory=dict)
+    verdicts: dict[str, bool | SelectorFailure] = field(default_factory=dict)
     """The cached result of each selector expression for this device. A string is an error message."""
 
     @property

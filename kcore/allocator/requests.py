@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from kcore.allocator.inventory import Device
+from kcore.allocator.inventory import Device, SelectorFailure
 from kcore.meta.devices import tolerates
 from kcore.meta.objects import Obj, key_of, name_of, spec_of
 
@@ -50,8 +50,8 @@ class DeviceSelector(NamedTuple):
     number: int
     expression: str
 
-    def verdict(self, device: Device, effort: StepLimit) -> bool | str:
-        """Whether the selector matches, or the text of its error. Raises OutOfSteps."""
+    def verdict(self, device: Device, effort: StepLimit) -> bool | SelectorFailure:
+        """Whether the selector matches, or its error. Raises OutOfSteps."""
         known = device.verdicts.get(self.expression)
         if known is None:
             from kcore.allocator.selectors import evaluate  # noqa: PLC0415 — most clusters never need CEL here

@@ -12,7 +12,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from kcore.allocator.capacity import consumption
-from kcore.allocator.inventory import Counters, Device, DeviceUsage, Offer, Pool, PoolId
+from kcore.allocator.inventory import Counters, Device, DeviceUsage, Offer, Pool, PoolId, SelectorFailure
 from kcore.allocator.requests import Alternatives, DeviceRequest, StepLimit
 from kcore.features import ungated
 from kcore.features.gates import Gates
@@ -215,12 +215,13 @@ class DeviceSearch:
     def _selects(self, request: DeviceRequest, device: Device) -> bool:
         for selector in request.selectors:
             verdict = selector.verdict(device, self._selecting)
-            if isinstance(verdict, str):
+            if isinstance(verdict, SelectorFailure):
+                message = verdict.message
                 where = f'{selector.origin}: selector #{selector.number}'
                 if self._gates.is_enabled(ungated.SELECTOR_ERRORS_NAME_DEVICE):
                     where += f' on device {device.id}'
-                    verdict += f'. {_ADVICE}' if 'no such key:' in verdict else ''
-                raise AllocationError(f'{where}: CEL runtime error: {verdict}')
+                    message += f'. {_ADVICE}' if verdict.lacks_key else ''
+                raise AllocationError(f'{where}: CEL runtime error: {message}')
             if not verdict:
                 return False
         return True

@@ -7,28 +7,29 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
 
+from kcore.allocator.inventory import SelectorFailure
 from kcore.cel.engine import BUDGET, Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.library import implementation
-from kcore.cel.values import Domains, EvalError, type_name
+from kcore.cel.values import Domains, EvalError, NoSuchKey, type_name
 from kcore.meta.objects import Obj
 
 VALUES_KEPT = 1_024
 """Parsed quantities and versions that are kept, because the devices of a driver share most of theirs."""
 
 
-def evaluate(expression: str, driver: str, device: Obj) -> tuple[bool | str, int]:
-    """Whether the selector matches a device of a slice, or else the text of its error; and the cost in CEL's units."""
+def evaluate(expression: str, driver: str, device: Obj) -> tuple[bool | SelectorFailure, int]:
+    """Whether the selector matches a device of a slice, or else its error; and the cost in CEL's units."""
     budget = Budget()
     try:
         result = budget.evaluate(expression, {'device': _variable(driver, device)})
     except OverBudget:
-        result = 'operation cancelled: actual cost limit exceeded'
+        result = SelectorFailure('operation cancelled: actual cost limit exceeded')
     except (CompileError, EvalError) as e:
-        result = str(e)
+        result = SelectorFailure(str(e), lacks_key=isinstance(e, NoSuchKey))
     else:
         if not isinstance(result, bool):
-            result = f'CEL result of type {type_name(type(result))} could not be converted to bool'
+            result = SelectorFailure(f'CEL result of type {type_name(type(result))} could not be converted to bool')
     return result, BUDGET - budget.left
 
 

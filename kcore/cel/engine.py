@@ -22,6 +22,7 @@ from kcore.cel.values import (
     Domains,
     EvalError,
     NoOverload,
+    NoSuchKey,
     OptionalValue,
     UInt,
     UnreadableValue,
@@ -207,17 +208,14 @@ def _look_up(on: Any, key: Any, *, optional: bool) -> Any:
             raise NoOverload
         key = int(key)
         present = 0 <= key < len(on)
-        complaint = 'index out of bounds'
     elif type(on) is Domains and type(key) is str:
         present = True
-        complaint = ''
     else:
         present = isinstance(on, Mapping) and has_key(key, on)
-        complaint = 'no such key'
     if optional:
         return OptionalValue(on[key]) if present else OPTIONAL_NONE
     if not present:
-        raise EvalError(f'{complaint}: {key}')
+        raise EvalError(f'index out of bounds: {key}') if isinstance(on, list) else NoSuchKey(f'no such key: {key}')
     return on[key]
 
 

@@ -27,6 +27,10 @@ class EvalError(Exception):
     """An error at run time. `&&`, `||`, `all` and `exists` ignore it when another operand decides the result."""
 
 
+class NoSuchKey(EvalError):
+    """A map lacks a key, or an object a field."""
+
+
 class NoOverload(EvalError):
     def __init__(self) -> None:
         super().__init__('no such overload')

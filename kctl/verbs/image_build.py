@@ -21,7 +21,7 @@ from kubeling.build import contexts, dockerfile, outputs
 from kubeling.build import flags as build_flags
 from kubeling.build.cache import MB
 from kubeling.build.contexts import STANDARD_INPUT
-from kubeling.build.errors import BuildError, DamagedCache, errors_at_line
+from kubeling.build.errors import BuildError, DamagedCache, errors_at_line, is_disk_full
 from kubeling.build.flags import BuildFlags
 from kubeling.build.plan import PlanRequest, plan_stages
 from kubeling.build.progress import JsonProgress, Progress
@@ -170,7 +170,7 @@ class _Command:
     def explain(self, error: BuildError) -> str:
         """The message for an error, with its place and with advice."""
         lines = [f'{self.file}:{error.line}: {error}' if error.line else str(error)]
-        if 'no space left' in str(error):
+        if is_disk_full(error):
             lines.append('`kctl image prune` empties the cache of the builder.')
         if any(found.line == error.line and found.has_stray_comment for found in self.instructions):
             lines.append(dockerfile.COMMENT_HINT)

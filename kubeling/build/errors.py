@@ -1,5 +1,6 @@
 """Failures of a build."""
 
+import errno
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -20,6 +21,18 @@ class DamagedCache(BuildError):
     """Damaged entries of the cache were found and removed. The same build can now make or fetch them again."""
 
 
+class DiskFull(BuildError):
+    """A write has failed for lack of space."""
+
+
+def is_disk_full(error: BaseException | None) -> bool:
+    """Whether an error, or one of its causes, is a lack of space."""
+    if error is None:
+        return False
+    is_own = isinstance(error, DiskFull) or (isinstance(error, OSError) and error.errno == errno.ENOSPC)
+    return is_own or is_disk_full(error.__cause__)
+
+
 @contextmanager
 def errors_at_line(line: int) -> Iterator[None]:
     """Turn the failures of a block into a BuildError with this line, unless they have one."""
@@ -35,4 +48,5 @@ def errors_at_line(line: int) -> Iterator[None]:
     except OSError as e:
         if isinstance(e.filename, bytes):
             e.filename = e.filename.decode(errors='replace')
-        raise BuildError(os_text(e), line) from e
+        kind = DiskFull if e.errno == errno.ENOSPC else BuildError  # a child process passes on the class, not the cause
+        raise kind(os_text(e), line) from e

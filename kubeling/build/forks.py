@@ -13,7 +13,7 @@ from typing import Any
 from knode.node.linux import kernel
 from knode.node.linux.asroot import ChildFailed, Reader, RootCall
 from knode.node.linux.userns import UserIdMode
-from kubeling.build.errors import BuildError, DamagedCache, errors_at_line
+from kubeling.build.errors import BuildError, DamagedCache, DiskFull, errors_at_line
 
 
 def isolated(ids: UserIdMode, work: Callable[[], object], output: Reader | None = None) -> Any:
@@ -46,6 +46,6 @@ def forked(work: Callable[[], object], namespaces: int = 0) -> Any:
 def _call(ids: UserIdMode | None, work: Callable[[], object]) -> Iterator[RootCall]:
     try:
         with errors_at_line(0):
-            yield RootCall(ids, errors_at_line(0)(work), raises=(BuildError, DamagedCache))
+            yield RootCall(ids, errors_at_line(0)(work), raises=(BuildError, DamagedCache, DiskFull))
     except ChildFailed as e:
         raise BuildError(str(e)) from e

@@ -3,6 +3,7 @@
 import pytest
 
 from kapi.cel.devices import selector_problem
+from kcore.allocator.inventory import SelectorFailure
 from kcore.allocator.selectors import evaluate
 from kcore.cel.compiler import check
 from kcore.cel.lexer import CompileError
@@ -34,9 +35,9 @@ NESTED = 'device.attributes.all(a, device.attributes[a].all(b, device.attributes
         ('device.attributes["other.io"].?model.orValue("none") == "none"', True),
         (f'cel.bind(a, {OWN}, cel.bind(m, a.model, a.fast && m.size() == 4))', True),
         (f'cel.bind(a, {OWN}.missing, true || a)', True),
-        (f'cel.bind(a, {OWN}.missing, a == 1)', 'no such key: missing'),
-        ('device.attributes["other.io"].model == "a100"', 'no such key: model'),
-        (f'{OWN}.model', 'CEL result of type string could not be converted to bool'),
+        (f'cel.bind(a, {OWN}.missing, a == 1)', SelectorFailure('no such key: missing', lacks_key=True)),
+        ('device.attributes["other.io"].model == "a100"', SelectorFailure('no such key: model', lacks_key=True)),
+        (f'{OWN}.model', SelectorFailure('CEL result of type string could not be converted to bool')),
         (NESTED % 'b != c', False),
     ],
 )
