@@ -4,6 +4,7 @@ Source: pkg/proxy/healthcheck/service_health.go. One short answer to whatever is
 """
 
 import asyncio
+from typing import Any
 
 import orjson
 from aiohttp import web
@@ -57,7 +58,8 @@ class _BriefConnection(web.RequestHandler):
 
     def __init__(self, http: web.Server) -> None:
         loop = asyncio.get_running_loop()
-        super().__init__(http, loop=loop, access_log=None, max_headers=HEADERS_MAX, auto_decompress=False)
+        options: dict[str, Any] = {'access_log': None, 'max_headers': HEADERS_MAX, 'auto_decompress': False}
+        super().__init__(http, loop=loop, **options)
         self._deadline = loop.call_later(PATIENCE_S, self.force_close)
 
     def connection_lost(self, exc: BaseException | None) -> None:
