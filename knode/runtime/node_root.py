@@ -14,7 +14,7 @@ import errno
 import glob
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
@@ -192,7 +192,7 @@ class NodeRoot:
         links:    the target of each link to make, by its path in the node.
         """
         await self.prepare()
-        described = {'shim': shim and shim.to_json(), 'volumes': volumes, 'links': links or {}}
+        described = {'shim': shim and asdict(shim), 'volumes': volumes, 'links': links or {}}
         async with self._run({'show': f'{KUBELET_PODS}/{uid}', **described}):
             return
 

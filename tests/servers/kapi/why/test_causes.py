@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from kapi.why import remedies
+from kapi.why.peers import seeks_an_ingress
 from kapi.why.ports import mismatch
 from kcore.contracts.ingress import GATEWAYS, HTTPROUTES, INGRESSES
 from kcore.meta.gvk import EVENTS, NODES
@@ -127,6 +128,18 @@ def test_the_advice_matches_the_nodes_error_message(table, message, advice):
 def test_a_refused_connection_is_explained_by_the_sockets_of_the_pod(sockets, cause):
     found = mismatch({'status': {'podIP': '127.9.0.2'}}, sockets, 80, 'targetPort')
     assert (found and found.cause) == cause
+
+
+@pytest.mark.parametrize(
+    ('peer', 'is_ingress'),
+    [
+        (NGINX, True),
+        ({'podSelector': {'matchExpressions': [{'key': 'ingress', 'operator': 'Exists'}]}}, True),
+        ({'namespaceSelector': {}, 'podSelector': WEB}, False),
+    ],
+)
+def test_a_peer_is_taken_for_an_ingress_controller_by_its_labels(peer, is_ingress):
+    assert seeks_an_ingress(peer) is is_ingress
 
 
 async def test_a_policy_that_blocks_the_ingress_is_named_and_the_advised_rule_unblocks_it(cluster):
