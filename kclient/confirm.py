@@ -47,7 +47,7 @@ async def confirm_absent(client: Client, r: Resource, name: str, namespace: str 
 
 
 async def is_exact(client: Client) -> bool:
-    """Whether the cluster may take the steps of Kubernetes that Kubeling 0.8.0 left out; see `ReleaseChoice`."""
+    """Whether the cluster follows Kubernetes without the leniencies of older clusters; see `ReleaseChoice`."""
     try:
         return parse(ReleaseChoice, await client._json('GET', RELEASE_PATH)).is_exact
     except NotFound:  # upstream's API server

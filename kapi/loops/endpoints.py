@@ -46,7 +46,7 @@ async def _renew(own: OwnWrites, address: str) -> None:
     key = MASTER_LEASES + address
     # The value changes with every renewal, because an equal one would not be written and the key would expire.
     stamp = own.clock.wall().isoformat()
-    # An API server of 0.8.0 refuses a move to another Kubernetes while a lease lacks `release`.
+    # During a rolling upgrade, an older API server refuses a move to another Kubernetes while a lease lacks `release`.
     lease = {'metadata': {'name': address}, 'renewed': stamp, 'release': own.gates.release}
     value = orjson.dumps(lease | {runs.FIELD: own.cache.runs.own, compression.LEASE_FIELD: True})
 

@@ -33,7 +33,7 @@ def encode(obj: Obj, dumps: Callable[[Obj], bytes] = orjson.dumps) -> bytes:
 def encode_wrapper(wrapper: Any) -> bytes:
     """The JSON of something that holds stored objects, such as a Table or a review.
 
-    An object of 0.8.0 may be nested as deeply as orjson writes, which leaves no level for the wrapper.
+    A stored object may be nested as deeply as orjson writes, which leaves no level for the wrapper.
     """
     try:
         return orjson.dumps(wrapper)

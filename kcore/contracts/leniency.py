@@ -1,4 +1,4 @@
-"""Tells a cluster whose pods may rely on leniencies that Kubernetes lacks, because it was created before 0.9.0.
+"""Tells a cluster whose pods may rely on leniencies that Kubernetes lacks, because an earlier release created it.
 
 In such a cluster, the Corefile's `hosts` always falls through, every block answers the cluster's names, and an answer
 has the name of its question. Cluster DNS stands in for a resolver of the machine that a pod cannot reach, and every

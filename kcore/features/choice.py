@@ -39,7 +39,7 @@ class ReleaseChoice:
     is_inherited: bool = False
     """Whether the cluster is older than this record. It keeps the kinds that Kubeling served ahead of Kubernetes."""
     is_exact: bool = False
-    """False for a cluster that Kubeling 0.8.0 or earlier has created. What it has stored may rely on two leniencies:
+    """False for a cluster whose stored choice lacks this field. What it has stored may rely on two leniencies:
     CEL evaluates more than on Kubernetes, and a reference with its owner's uid and a wrong name keeps the dependent.
     """
 

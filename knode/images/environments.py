@@ -2,7 +2,7 @@
 
 <shared>/<name>               the environment, built once for all nodes that share this directory
 <shared>/<name>/nodes/<id>    one file for each node that has the image; the last node removes the environment
-<root>/<name>                 a node's symbolic link to it; release 0.1 built the environment itself here
+<root>/<name>                 a node's symbolic link to it; older data have the environment itself here
 """
 
 import asyncio
@@ -172,5 +172,5 @@ def _remove(home: Path) -> int:
     (home / READY).unlink(missing_ok=True)
     size, _ = disk_usage(home)
     shutil.rmtree(home)
-    home.with_name(f'{home.name}.log').unlink(missing_ok=True)  # written by release 0.1
+    home.with_name(f'{home.name}.log').unlink(missing_ok=True)  # older data have one
     return size

@@ -12,7 +12,7 @@ from kubeling.cluster.settings.model import REMEMBERED, ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides
 
 FALLBACK = ('registry', 'catalogue')
-"""The image sources that 0.8.0 and earlier stored if the user had named none."""
+"""The image sources that older files have if the user had named none."""
 
 
 def to_json(settings: ClusterSettings) -> Mapping[str, Value]:
