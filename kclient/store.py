@@ -15,6 +15,8 @@ class Store:
         self._objects: dict[str, Obj] = {}
         self._indexers: dict[str, IndexFn] = dict(indexers)
         self._indexes: dict[str, dict[str, dict[str, None]]] = {name: {} for name in indexers}
+        self.changes = 0
+        """How often an object was stored or removed."""
 
     def get(self, key: str) -> Obj | None:
         return self._objects.get(key)
@@ -56,6 +58,7 @@ class Store:
         if old is not None:
             self._unindex(key, old)
         self._objects[key] = obj
+        self.changes += 1
         for name in self._indexers:
             self._enter(name, key, obj)
         return old
@@ -63,6 +66,7 @@ class Store:
     def remove(self, key: str) -> Obj | None:
         old = self._objects.pop(key, None)
         if old is not None:
+            self.changes += 1
             self._unindex(key, old)
         return old
 

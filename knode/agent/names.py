@@ -88,6 +88,7 @@ class NameService:
             slices_at=lambda ip: slices.store.by_index(NAMED_INDEX, ip),
             namespace=lambda name: namespaces.store.get(name) is not None,
             ranges=tuple(one for text in ranges for one in ip_ranges(text)),
+            revision=lambda: services.store.changes + slices.store.changes + namespaces.store.changes,
         )
         self._listen = split_address(config.dns_listen or '')
         address = config.cluster_dns or self._listen[0]

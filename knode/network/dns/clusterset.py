@@ -44,6 +44,7 @@ class ClusterSetZone(Zone):
             slices=lambda key: map(_qualified, current(slices.by_index(INDEX, key), local.slices)),
             slices_at=lambda ip: (),
             namespace=local.namespace,
+            revision=local.revision,
         )
         super().__init__(sources, CLUSTERSET_DOMAIN, server)
 

@@ -14,8 +14,9 @@ import dns.rdata
 import dns.rdataclass
 import dns.rdatatype
 
+from kcore.ip import ip_address
 from knode.network.dns import wire
-from knode.network.dns.zone import TTL_S, Answer, Record
+from knode.network.dns.zone import ADDRESS_TYPES, TTL_S, Answer, Record
 
 UDP_BYTES = 512
 """The size limit of a UDP answer to a client that states no limit."""
@@ -28,6 +29,10 @@ CACHED_MAX = 8192
 """The most names, and data of records, whose encodings are kept."""
 CACHED_CHARS_MAX = 300
 """Longer data of a record are encoded each time."""
+MESSAGES_KEPT = 1_024
+"""The most queries, and responses, that are kept for the next client that asks the same."""
+RECORDS_KEPT_MAX = 8
+"""A response with more records is encoded each time. Its addresses seldom have the same order twice."""
 _RESPONSE = int(dns.flags.QR | dns.flags.RA)
 _AUTHORITATIVE = int(dns.flags.AA)
 _IS_RESPONSE = int(dns.flags.QR)
@@ -51,6 +56,10 @@ class Query(NamedTuple):
 
 def parse(data: bytes) -> Query | bytes | None:
     """Parse a query. Returns an error response for an unsupported one, and None for data that gets no answer."""
+    return (_cached_parse if len(data) <= UDP_BYTES else _parse)(data)
+
+
+def _parse(data: bytes) -> Query | bytes | None:
     request = wire.read(data)
     if request is None or request.flags & _IS_RESPONSE:
         return None
@@ -70,6 +79,10 @@ def failure(request: wire.Request, code: int = dns.rcode.SERVFAIL) -> bytes:
 
 def build(query: Query, answer: Answer, authority: Record, bytes_max: int) -> bytes:
     """Encode a response. If it exceeds `bytes_max`, it has the flag TC and the first records that fit."""
+    return (_cached_build if len(answer.records) <= RECORDS_KEPT_MAX else _build)(query, answer, authority, bytes_max)
+
+
+def _build(query: Query, answer: Answer, authority: Record, bytes_max: int) -> bytes:
     flags = _flags(query.request) | _AUTHORITATIVE | _code_number(answer.code)
     if answer.is_truncated:
         flags |= wire.TRUNCATED
@@ -109,9 +122,14 @@ def _name(text: str) -> bytes:
 
 
 def _data(kind: str, text: str) -> bytes:
+    if kind in ADDRESS_TYPES.values():  # dnspython's reader of zone files would take most of the time for a new name
+        packed = ip_address(text).packed
+        return wire.RECORD.pack(dns.rdatatype.RdataType[kind], dns.rdataclass.IN, TTL_S, len(packed)) + packed
     return _after_name(dns.rdata.from_text('IN', kind, text), TTL_S)
 
 
+_cached_parse = lru_cache(MESSAGES_KEPT)(_parse)
+_cached_build = lru_cache(MESSAGES_KEPT)(_build)
 _cached_data = lru_cache(CACHED_MAX)(_data)
 _type_text = lru_cache(CACHED_MAX)(dns.rdatatype.RdataType.to_text)
 _code_number = lru_cache(CACHED_MAX)(dns.rcode.from_text)

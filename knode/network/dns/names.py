@@ -4,7 +4,6 @@ The order is that of CoreDNS's plugins.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from enum import Enum, auto
 
 from kcore.ip import ip_address, parse_ip
@@ -109,7 +108,7 @@ def _reverted(found: Answer, reverts: Sequence[Revert]) -> Answer:
     if not reverts:
         return found
     records, extra = (tuple(reverted(one, reverts) for one in part) for part in (found.records, found.extra))
-    return replace(found, records=records, extra=extra)
+    return found._replace(records=records, extra=extra)
 
 
 def _in_hosts(block: Block, name: str, kind: str) -> Answer | None:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable
-from dataclasses import replace
 from functools import cache, cached_property
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -41,6 +40,7 @@ WAITING_BYTES_MAX = 256 * 1024
 COUNTED_TYPES = frozenset({'A', 'AAAA', 'ANY', 'CNAME', 'HTTPS', 'MX', 'NS', 'PTR', 'SOA', 'SRV', 'TXT'})
 """Query types with their own series in the metrics. All other types share one."""
 DURATION_S = tuple(0.00025 * 2**n for n in range(16))
+ID_BYTES = 2
 ANSWER_COUNT = slice(6, 8)
 """Where a message's header has the number of its answer records."""
 
@@ -132,11 +132,11 @@ class DnsServer:
 
     def handle_query(self, data: bytes, reply: Reply, client: str, *, stream: bool) -> None:
         began = self._env.clock.monotonic()
-        query = self._messages.parse(data)
+        query = self._messages.parse(bytes(ID_BYTES) + data[ID_BYTES:])  # without its id, a query repeats
         if query is None:
             return
         if isinstance(query, bytes):
-            reply(query)
+            reply(data[:ID_BYTES] + query[ID_BYTES:])
             return
         zone = self._zone.zone_for(query.name)
         answer = self.names.answer(query.name, query.type)
@@ -149,7 +149,7 @@ class DnsServer:
                 self.on_resolved(query.name, answer)
             self._responses(*where, self._code(response), plugin).inc()
             self._duration(*where).observe(self._env.clock.monotonic() - began)
-            reply(response)
+            reply(data[:ID_BYTES] + response[ID_BYTES:])
 
         if answer is not None and not answer.alias:
             done(self._built(query, answer, stream=stream), 'kubernetes')
@@ -179,7 +179,7 @@ class DnsServer:
         if len(addresses) > 1:
             self._env.rng.shuffle(addresses)
             others = [record for record in answer.records if record.type not in ADDRESS_TYPES.values()]
-            answer = replace(answer, records=(*others, *addresses))
+            answer = answer._replace(records=(*others, *addresses))
         authority = self._zone.zone_for(query.name).authority()
         built: bytes = self._messages.build(query, answer, authority, self._bytes_max(query, stream=stream))
         return built

@@ -6,6 +6,7 @@ kubernetes.go, reverse.go) with `pods insecure`. Names are compared without rega
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from functools import lru_cache
 from itertools import islice
 from typing import NamedTuple
 
@@ -21,6 +22,8 @@ ADDRESSES_MAX = {'A': 4_000, 'AAAA': 2_000}
 """The most address records in one answer. More would not fit into a message."""
 TARGETS_MAX = 1_000
 """The most SRV records in one answer."""
+ANSWERS_KEPT = 1_024
+"""The most answers that a zone keeps until its sources change."""
 WEIGHT = 100
 REVERSE = ('.in-addr.arpa', '.ip6.arpa')
 ADDRESS_TYPES = {IPV4: 'A', IPV6: 'AAAA'}
@@ -41,8 +44,7 @@ class Record(NamedTuple):
     """The record's data, written as in a zone file."""
 
 
-@dataclass(frozen=True, slots=True)
-class Answer:
+class Answer(NamedTuple):
     code: Code = 'NOERROR'
     records: tuple[Record, ...] = ()
     extra: tuple[Record, ...] = ()
@@ -72,6 +74,8 @@ class ZoneSources:
     namespace: Callable[[str], bool]
     ranges: tuple[IPRange, ...] = ()
     """The cluster's addresses besides loopback ones. Their reverse names are not forwarded."""
+    revision: Callable[[], object] = object
+    """Returns an equal value for as long as no lookup changes. By default no answer is used twice."""
 
 
 class NamedEndpoint(NamedTuple):
@@ -115,6 +119,8 @@ class Zone:
         self.domain = domain
         self._server = server
         self._other = other
+        self._revision: object = None
+        self._kept = lru_cache(ANSWERS_KEPT)(self._look_up)
 
     def zone_for(self, name: str) -> Zone:
         return self._other if self._other is not None and self._other.owns(name) else self
@@ -125,6 +131,13 @@ class Zone:
 
     def answer(self, name: str, kind: str) -> Answer | None:
         """Answer a query for a name in lower case without the trailing dot; None if the query is to be forwarded."""
+        revision = self._of.revision()
+        if revision != self._revision:
+            self._revision = revision
+            self._kept.cache_clear()
+        return self._kept(name, kind)
+
+    def _look_up(self, name: str, kind: str) -> Answer | None:
         if self.owns(name):
             labels = name[: -len(self.domain)].rstrip('.').split('.') if name != self.domain else []
             return self._answer(name, labels, kind)

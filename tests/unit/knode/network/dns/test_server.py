@@ -378,6 +378,15 @@ def test_a_malformed_response_of_another_server_yields_no_records():
     assert Answer(records=(Record('a', 'A', '1.2.3.4'),)).code == 'NOERROR'
 
 
+@pytest.mark.parametrize('kind', ['A', 'AXFR'])
+async def test_a_repeated_query_is_answered_with_its_own_id(world, kind):
+    answers = []
+    for number in (1, 65_535):
+        query = dns.message.make_query('web.ns.svc.cluster.local', kind, id=number)
+        world.server.handle_query(query.to_wire(), answers.append, '127.0.0.1', stream=False)
+    assert [dns.message.from_wire(answer).id for answer in answers] == [1, 65_535]
+
+
 async def test_a_zone_transfer_is_not_forwarded(world):
     assert (await ask('example.com', 'AXFR')).rcode() == dns.rcode.REFUSED
     assert not world.outside.asked

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from kclient.store import Store
 from kcore.meta.addresses import cluster_ips
 from kcore.meta.objects import key_of
 from knode.network.dns.zone import NO_DATA, UNKNOWN, Answer, Zone, ZoneSources, named_addresses
@@ -164,3 +165,25 @@ def test_an_external_name_resolves_to_an_outside_name_or_to_another_service(zone
     assert inside.alias == ''
     assert said(zone.answer(f'chain.ns.svc.{D}', 'A')) == [f'chain.ns.svc.{D} CNAME in.ns.svc.{D}.', *said(inside)]
     assert said(zone.answer(f'loop.ns.svc.{D}', 'A')) == [f'loop.ns.svc.{D} CNAME loop.ns.svc.{D}.']
+
+
+def test_an_answer_is_kept_until_its_sources_change():
+    store = Store({})
+    asked = []
+
+    def find(key):
+        asked.append(key)
+        return store.get(key)
+
+    zone = Zone(ZoneSources(find, list, list, list, bool, revision=lambda: store.changes), D, SERVER)
+
+    def addresses():
+        return [record.data for record in zone.answer(f'web.ns.svc.{D}', 'A').records]
+
+    assert addresses() == addresses() == []
+    assert asked == ['ns/web']
+    for ip in ('127.96.0.5', '127.96.0.6'):
+        store.put(service('web', ip, ('http', 80, 'TCP')))
+        assert addresses() == [ip]
+    store.remove('ns/web')
+    assert addresses() == []
