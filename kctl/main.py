@@ -4,24 +4,28 @@ Start-up is lazy: naming a verb imports that verb's module and nothing else, so 
 A verb is one file in `kctl/verbs/` with a `command`, and one line in SECTIONS.
 """
 
+import gc
 import os
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from importlib import import_module
 from typing import Any
 
-import click
+from kcore import imports
 
-from kclient.blocking.errors import CommandError, ObjectFailures, Refused, Unreachable, UnsupportedUsage
-from kcore import KUBERNETES, __version__, escaping, imports, output
-from kcore.meta.gvk import BadNameError
-from kcore.terminal import Terminal
-from kctl.terminal import adapt_to
-from kctl.verbs.lib import completing, kubectl_only
-from kctl.verbs.lib.flags import first_word, for_click
-from kctl.verbs.lib.session import COMMAND_LINE_KEY, GLOBAL_OPTIONS, GlobalFlags, for_completion
-from kctl.verbs.lib.suggestions import AdvisingGroup, with_advice
-from kctl.verbs.lib.summaries import HELP_WITHOUT_ARGUMENTS
+with imports.quickly():
+    import click
+
+    from kclient.blocking.errors import CommandError, ObjectFailures, Refused, Unreachable, UnsupportedUsage
+    from kcore import KUBERNETES, __version__, escaping, output
+    from kcore.meta.gvk import BadNameError
+    from kcore.terminal import Terminal
+    from kctl.terminal import adapt_to
+    from kctl.verbs.lib import completing, kubectl_only
+    from kctl.verbs.lib.flags import first_word, for_click
+    from kctl.verbs.lib.session import COMMAND_LINE_KEY, GLOBAL_OPTIONS, GlobalFlags, for_completion
+    from kctl.verbs.lib.suggestions import AdvisingGroup, with_advice
+    from kctl.verbs.lib.summaries import HELP_WITHOUT_ARGUMENTS
 
 SECTIONS = {
     'Clusters on this machine': {
@@ -160,7 +164,9 @@ def main(args: Sequence[str] | None = None) -> int:
         return _run(list(args), None)
     terminal = Terminal()
     escaping.escape_output()
-    return terminal.exit_code(_run(sys.argv[1:], terminal))
+    code = _run(sys.argv[1:], terminal)
+    gc.freeze()  # or the interpreter's end would collect all objects, one by one
+    return terminal.exit_code(code)
 
 
 def _run(words: list[str], terminal: Terminal | None) -> int:

@@ -1,7 +1,6 @@
 """Files that a command line names, and the scripts that Kubeling writes."""
 
 import os
-import subprocess
 from pathlib import Path
 
 from kclient.blocking.errors import CommandError
@@ -38,6 +37,8 @@ def git_warning(path: Path, content: str) -> list[str]:
     path = Path(os.path.realpath(path))
     if not (path.is_file() and any((folder / '.git').exists() for folder in path.parents)):
         return []
+    import subprocess  # noqa: PLC0415 — most commands start no program
+
     argv = ['git', '-c', 'core.fsmonitor=false', '-C', str(path.parent), 'check-ignore', '-q', f'./{path.name}']
     try:
         code = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, check=False).returncode  # noqa: S603

@@ -13,7 +13,8 @@ from collections.abc import Callable
 
 import structlog
 
-from kcore.env.net import BACKLOG, RealAcceptor
+from kcore.env.acceptor import RealAcceptor
+from kcore.env.net import BACKLOG
 from kcore.env.readiness import ReadinessWatcher, wait_readable, watch_readable
 
 log = structlog.get_logger('kcore.common_port')

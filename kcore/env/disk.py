@@ -4,7 +4,6 @@ Blocking calls are plain methods of `Disk`; a caller on the event loop that must
 `await env.disk.offload(file.sync)`. Under simulation `offload` runs inline after a virtual delay.
 """
 
-import asyncio
 import contextlib
 import errno
 import fcntl
@@ -15,11 +14,13 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, Protocol, cast
+from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from kcore.env.processes import run_queue_s
+
+if TYPE_CHECKING:
+    from concurrent.futures import ThreadPoolExecutor
 
 SECTOR_BYTES = 512
 """A disk writes an aligned piece of this size completely or not at all."""
@@ -352,7 +353,11 @@ class RealDisk:
         return RealAppendFile(path, preallocate, mode)
 
     async def offload[T](self, call: Callable[..., T], *args: Any) -> T:
+        import asyncio  # noqa: PLC0415 — a blocking command does without it
+
         if self._threads is None:  # made late: a thread does not survive the launcher's fork
+            from concurrent.futures import ThreadPoolExecutor  # noqa: PLC0415
+
             self._threads = ThreadPoolExecutor(max_workers=4, thread_name_prefix='disk')
         return await asyncio.get_running_loop().run_in_executor(self._threads, call, *args)
 

@@ -1,30 +1,30 @@
-"""The network of an `Env`: listeners for servers, connections for clients. See also `simulated.net`."""
+"""The network of an `Env`: listeners for servers, connections for clients. See also `simulated.net`.
+
+A blocking command needs an `Env` too, so asyncio is imported only by the coroutines.
+"""
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import errno
-import os
 import socket
 import ssl
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Protocol
 
-from kcore.env.accepting import RealServer, handshake_limit_s
-from kcore.env.openfiles import may_accept, raise_open_files
-from kcore.env.tlsserver import serve as serve_tls
+from kcore.env.openfiles import raise_open_files
 from kcore.ip import is_loopback
 
 if TYPE_CHECKING:
+    import asyncio
+
     from aiohttp import BaseConnector
 
-ProtocolFactory = Callable[[], asyncio.Protocol]
+    from kcore.env.accepting import RealServer
+
+type ProtocolFactory = Callable[[], asyncio.Protocol]
 BACKLOG = 1_024
 """The connections that may wait to be accepted. The kernel drops further ones."""
-HANDSHAKE_THREADS = max(1, min(4, (os.cpu_count() or 1) - 1))
-"""The number of threads for TLS handshakes. One processor is left to the event loop."""
 PROBES = {'TCP_KEEPIDLE': 4, 'TCP_KEEPINTVL': 2, 'TCP_KEEPCNT': 3}
 _NO_SUCH_FAMILY = (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
 """Errors for one address of a name such as localhost, on a machine without IPv6."""
@@ -34,6 +34,8 @@ SILENCE_S = 10
 
 async def connect_or_close(sock: socket.socket, host: str, port: int) -> socket.socket:
     """Connect a non-blocking socket and return it. It is closed if that fails or is cancelled. Raises OSError."""
+    import asyncio  # noqa: PLC0415
+
     try:
         await asyncio.get_running_loop().sock_connect(sock, (host, port))
     except BaseException:
@@ -66,6 +68,8 @@ def _client_socket(found: tuple[int, int, int, str, tuple[Any, ...]]) -> socket.
 
 async def _listening_sockets(host: str, port: int, *, shared: bool = False) -> list[socket.socket]:
     """A non-blocking socket for each address of the host. Raises OSError with the address in its text."""
+    import asyncio  # noqa: PLC0415
+
     raise_open_files()
     flags = socket.AI_PASSIVE
     try:
@@ -143,48 +147,19 @@ class Network(Protocol):
         """The connection pool of one HTTP client; see `kcore.network.http.session`."""
 
 
-class _RealIncoming:
-    def __init__(self, sock: socket.socket, threads: ThreadPoolExecutor) -> None:
-        self._socket = sock
-        self._threads = threads
-
-    async def serve(self, factory: ProtocolFactory, tls: ssl.SSLContext, handshake_s: float) -> None:
-        async with asyncio.timeout(handshake_limit_s(self._socket, handshake_s)):
-            await serve_tls(self._socket, factory, tls, self._threads)
-
-    def close(self) -> None:
-        self._socket.close()
-
-
-class RealAcceptor:
-    def __init__(self, sock: socket.socket) -> None:
-        self._socket = sock
-        self.address: tuple[str, int] = sock.getsockname()[:2]
-        self._threads = ThreadPoolExecutor(HANDSHAKE_THREADS, 'handshake')
-
-    async def accept(self) -> Incoming:
-        while not may_accept(connection := await self._next()):
-            connection.close()
-            await asyncio.sleep(0)  # asyncio's loop accepts a waiting client without a pause
-        return _RealIncoming(connection, self._threads)
-
-    async def _next(self) -> socket.socket:
-        return (await asyncio.get_running_loop().sock_accept(self._socket))[0]
-
-    def close(self) -> None:
-        self._threads.shutdown(wait=False)
-        self._socket.close()
-
-
 class RealNetwork:
     async def listen(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
     ) -> RealServer:
+        from kcore.env.accepting import RealServer  # noqa: PLC0415
+
         return RealServer(await _listening_sockets(host, port), factory, tls)
 
     async def connect(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
     ) -> tuple[asyncio.Transport, asyncio.Protocol]:
+        import asyncio  # noqa: PLC0415
+
         loop = asyncio.get_running_loop()
         name = host if tls is not None else None
         transport, protocol = await loop.create_connection(factory, host, port, ssl=tls, server_hostname=name)
@@ -196,6 +171,8 @@ class RealNetwork:
         return transport, protocol
 
     async def bind(self, host: str, port: int, *, shared: bool = False) -> Sequence[Acceptor]:
+        from kcore.env.acceptor import RealAcceptor  # noqa: PLC0415
+
         return [RealAcceptor(sock) for sock in await _listening_sockets(host, port, shared=shared)]
 
     def connector(self, connections: int, idle_s: float) -> BaseConnector:

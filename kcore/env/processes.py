@@ -1,14 +1,15 @@
 """The processes of an `Env`: its children, and how the kernel schedules its own threads."""
 
-import asyncio
 import contextlib
 import os
 import signal
-import subprocess
 import threading
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import IO, Protocol
+from typing import IO, TYPE_CHECKING, Protocol
+
+if TYPE_CHECKING:
+    import asyncio
 
 FileOrFd = int | IO[bytes] | None
 
@@ -78,7 +79,9 @@ class RealProcesses:
         pass_fds: Sequence[int] = (),
         new_session: bool = False,
     ) -> RealProcess:
-        child = await asyncio.create_subprocess_exec(
+        from asyncio import subprocess  # noqa: PLC0415 — a blocking command does without it
+
+        child = await subprocess.create_subprocess_exec(
             *argv,
             cwd=cwd,
             env=env,

@@ -22,7 +22,7 @@ from kubeling.cluster.settings.model import PRIVATE
 if TYPE_CHECKING:
     from kcore.settings import Config
 
-LIBRARIES = ('aiohttp.web', 'kcore.settings', 'kcore.env.loop', 'kcore.metrics')
+LIBRARIES = ('aiohttp.web', 'kcore.settings', 'kcore.env.acceptor', 'kcore.env.loop', 'kcore.metrics')
 """Libraries that several roles use, also if no role is imported before the first fork."""
 ROLE_MODULES = {'api': 'kapi.storage.kstore', 'store': 'kubeling.cluster.supervisor.member_faults'}
 """For a role, a module that each of its forks would otherwise import for itself."""

@@ -6,6 +6,7 @@ import sys
 import pytest
 
 UNUSED = {
+    'kctl.main, kctl.verbs.get, kctl.verbs.logs, kclient.blocking.discovery': 'asyncio concurrent subprocess',
     'kctl.main, kctl.verbs.get, kctl.verbs.cluster, kubeling.cluster.lifecycle.down': (
         'aiohttp pydantic cryptography kapi'
     ),
