@@ -23,14 +23,16 @@ class Packer:
         self._pieces = self._archive(path, name)
 
     def read(self) -> bytes:
-        """The next piece, or nothing at the end."""
+        """The next bytes, or nothing at the end. Small files share one piece."""
+        gathered = bytearray()
         try:
-            return next(self._pieces, b'')
+            while len(gathered) < CHUNK and (piece := next(self._pieces, b'')):
+                gathered += piece
         except OSError as e:
             self.failure = CommandError(f'{e.filename or "cannot read a file"}: {e.strerror}')
         except CommandError as e:
             self.failure = e
-        return b''
+        return bytes(gathered)
 
     def _archive(self, path: str, name: str) -> Iterator[bytes]:
         size = 0

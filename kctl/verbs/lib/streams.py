@@ -30,9 +30,9 @@ if TYPE_CHECKING:
 
 STDIN, STDOUT, STDERR, STATUS, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 PROTOCOLS = ('v5.channel.k8s.io', 'v4.channel.k8s.io')
-CHUNK = 32_768
-"""Bytes of standard input in one message."""
-CHUNKS_WAITING_MAX = 16
+CHUNK = 262_144
+"""About the most bytes of standard input in one message. Each message passes a thread and a queue."""
+CHUNKS_WAITING_MAX = 4
 """The most chunks of standard input that may wait to be sent. At the limit, reading pauses."""
 
 

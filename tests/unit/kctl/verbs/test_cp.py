@@ -10,6 +10,7 @@ import pytest
 from kclient.blocking.errors import CommandError
 from kctl.verbs.cp.packing import Packer
 from kctl.verbs.cp.unpacking import unpack
+from kctl.verbs.lib.streams import CHUNK
 from tests.support.memory import allocations
 
 
@@ -143,6 +144,14 @@ def test_a_large_file_goes_both_ways_in_little_memory(tmp_path):
     assert (tmp_path / 'copy').stat().st_size == size
 
 
+def test_small_files_are_sent_in_one_piece(tmp_path):
+    for n in range(50):
+        (tmp_path / str(n)).write_bytes(b'small')
+    [piece] = iter(Packer(str(tmp_path), 'x').read, b'')
+    with tarfile.open(fileobj=io.BytesIO(piece)) as sent:
+        assert len(sent.getnames()) == 50
+
+
 def test_a_symbolic_link_is_sent_as_a_link(target):
     with tarfile.open(fileobj=io.BytesIO(b''.join(iter(Packer(str(target), 'x').read, b'')))) as sent:
         assert Path(sent.getmember('x/to-file').linkname) == target.parent / 'outside' / 'kept'
@@ -151,10 +160,10 @@ def test_a_symbolic_link_is_sent_as_a_link(target):
 
 @pytest.mark.parametrize('content', [b'less', b'more than before'])
 def test_a_file_that_changes_its_size_while_it_is_sent_is_a_failure(tmp_path, content):
-    (tmp_path / 'a').write_bytes(b'at first')
+    (tmp_path / 'a').write_bytes(bytes(2 * CHUNK) + b'at first')
     packer = Packer(str(tmp_path / 'a'), 'a')
     packer.read()
-    (tmp_path / 'a').write_bytes(content)
+    (tmp_path / 'a').write_bytes(bytes(2 * CHUNK) + content)
     b''.join(iter(packer.read, b''))
     assert 'changed its size' in str(packer.failure)
     assert not packer.is_complete
