@@ -12,7 +12,6 @@ from pathlib import Path
 
 import psutil
 
-from bench.common import free_ports
 from bench.figures import Figures, emit
 from bench.images.lab import Lab
 from bench.images.pods import TIMEOUT_S, connected
@@ -20,6 +19,7 @@ from bench.pods import BenchError
 from kcore.meta.gvk import PODS, SERVICES
 from kubeling.testing import LocalCluster
 from scripts.lab.waiting import until
+from tests.support.ports import free_ports
 from tests.support.registry.content import Entry
 from tests.support.registry.packages import files
 from tests.support.registry.recipes import Recipe, busybox
