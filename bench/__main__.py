@@ -40,6 +40,7 @@ def write_page(args: argparse.Namespace) -> int:
     """Measure tables and write each into the page. One that fails keeps its figures."""
     more = ['--seconds', f'{args.seconds:g}'] if args.seconds else []
     more += ['--bin', str(args.bin.resolve())] if args.bin else []
+    more += ['--kubeconfig', str(args.kubeconfig)] if args.kubeconfig else []
     names = args.case or list(TABLES)
     runs = args.runs or page.RUNS
     earlier = page.stored()
@@ -135,6 +136,7 @@ def settings_of(args: argparse.Namespace) -> Settings:
         against=args.against,
         kubernetes=args.vs == 'kubernetes',
         programs=args.bin,
+        kubeconfig=args.kubeconfig,
         objects=args.objects,
         cores=args.cores or (),
         api_processes=args.api_processes or (1,),

@@ -22,7 +22,7 @@ BENCHMARKS: Mapping[str, str] = {
     'pods': 'the time from create to Running, and the cost of a node agent',
     'controllers': 'the time until 1,000 ReplicaSets have their pods',
     'scale': 'time, CPU and memory for up to 5,000 simulated nodes with pods',
-    'proxy': 'traffic through a Service against a direct connection, and DNS',
+    'proxy': 'traffic through a Service against a direct connection',
     'ingress': 'requests through the ingress proxy, against nginx',
     'images': 'pull, build, start and traffic of containers with real images',
     'growth': 'whether ten times the work costs more than ten times as much',

@@ -76,6 +76,8 @@ class Settings:
     """Whether Kubernetes is the peer."""
     programs: Path | None = None
     """The folder of Kubernetes' programs; None for the PATH."""
+    kubeconfig: Path | None = None
+    """That of a real cluster on this machine, which is the peer of our nodes."""
     cores: Sequence[int] = ()
     """The numbers of cores on which `control-plane` measures; empty for the whole machine."""
     api_processes: Sequence[int] = (1,)

@@ -67,6 +67,7 @@ TABLES = {
         View('ops_per_s cpu_us p99_ms client_go_per_s generator_percent', ROWS),
         View('start_s idle_mb', flat=True),
     ),
+    'breadth': _table(['breadth'], View('cpu_ms target')),
     'cores': _table(
         [f'control-plane --vs kubernetes --cores 1 2 --api-processes 1 2 --objects 500 {_only(*_ON_CORES)}'],
         View('ops_per_s cpu_us api_us generator_percent', _SETUPS),

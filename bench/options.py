@@ -104,6 +104,7 @@ def _add_common(parser: argparse.ArgumentParser) -> None:
     add('--case', action='append', help='measure only this case, or with `page` this table; may be repeated')
     add('--smoke', action='store_true', help='a moment of everything, to see that it works')
     add('--bin', type=_path, metavar='DIR', help='where kube-apiserver and etcd are; default: the PATH')
+    add('--kubeconfig', type=_path, metavar='FILE', help='for breadth: a real cluster on this machine')
     add('--protocol', choices=('native', 'etcd'), default='native', help='load the store through this protocol')
     add('--against', type=_path, metavar='CHECKOUT', help='compare with another checkout')
     add('--beside', type=int, default=0, metavar='N', help='run N busy loops meanwhile')

@@ -20,7 +20,7 @@ from pathlib import Path
 import psutil
 from rich.console import Console
 
-from bench import display, shapes, tables
+from bench import display, ratios, shapes, tables
 from bench.common import CannotRun, now
 from bench.contents import SUMMARY, TABLES
 from bench.figures import OUTPUT, Figures, Result
@@ -83,11 +83,13 @@ def _repeated(argv: Sequence[str], runs: int, metrics: set[str], run: Run) -> li
 
 
 def written(text: str, results: Mapping[str, Measurement]) -> str:
-    """The page with the tables of these results."""
+    """The page with the tables of these results. A table without a result stays as it is."""
 
     def block(found: re.Match[str]) -> str:
         name = found['name']
         overview = {'summary': _summary, 'short-watch': _short_watch}.get(name)
+        if not overview and name not in results:
+            return found[0]
         return found[1] + (overview(results) if overview else _block(name, results[name])) + found[3]
 
     return BLOCK.sub(block, text)
@@ -114,13 +116,22 @@ def caption(name: str, measured: Measurement) -> str:
 
 
 def _block(name: str, measured: Measurement) -> str:
-    drawn = filter(None, (tables.table(view, measured.records) for view in TABLES[name].views))
-    peers = ', '.join(dict.fromkeys(r['peer'] for r in _shown(name, measured) if 'peer' in r))
     minutes = measured.about.get('minutes')
     took = f' ({minutes} min)' if minutes else ''
     method = f'`python -m bench page --case {name}`{took}: {caption(name, measured)}.'
+    if name == ratios.NAME:
+        return f'{_breadth(measured)}\n{method} '
+    drawn = filter(None, (tables.table(view, measured.records) for view in TABLES[name].views))
+    peers = ', '.join(dict.fromkeys(r['peer'] for r in _shown(name, measured) if 'peer' in r))
     legend = f'In brackets: {peers}. ' if peers else ''
     return '\n'.join([*drawn, f'{legend}{method} '])
+
+
+def _breadth(measured: Measurement) -> str:
+    """The means, and the rows that we lose."""
+    found = ratios.worst_first(measured.records)
+    both = (ratios.mean_lines(found), ratios.row_lines(ratios.lost(found)))
+    return '\n'.join(tables.markdown(lines) for lines in both if lines[1:])
 
 
 def _summary(results: Mapping[str, Measurement]) -> str:

@@ -1,7 +1,7 @@
-"""The service proxy against a direct connection: bytes a second, connections a second, round trips, answers to names.
+"""The service proxy against a direct connection: bytes a second, connections a second, round trips.
 
-Backend, proxy and client are processes of their own; `cpu_us` is what the proxy's has used for each connection, round
-trip or question, and `cpu_ms_per_gb` for each gigabyte. On a machine with fewer cores than processes the rates of both
+Backend, proxy and client are processes of their own; `cpu_us` is what the proxy's has used for each connection or
+round trip, and `cpu_ms_per_gb` for each gigabyte. On a machine with fewer cores than processes the rates of both
 sides are those of processes that wait for each other, CPU time is not.
 """
 
@@ -16,23 +16,16 @@ from pathlib import Path
 from typing import Any
 
 import uvloop
-from prometheus_client import CollectorRegistry
 
 from bench.common import Settings, latencies, now
 from bench.figures import Figures, emit
 from kcore.env import Env
-from knode.network.dns import messages
-from knode.network.dns.forward import DnsForwarder
-from knode.network.dns.server import DnsServer
-from knode.network.dns.zone import Zone, ZoneSources
 from knode.network.proxy.model import Backend, Frontend, Plan, Target
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
-from scripts.lab import progress
 
 BACKEND = '127.20.0.1'
 FRONT = '127.20.0.2'
-NAMES = '127.20.0.3'
 PORT = 18080
 BLOCK = bytes(1 << 20)
 CLIENTS = 8
@@ -77,17 +70,6 @@ async def proxy(ready: Connection) -> None:
     ports.set('d/s', Plan({Frontend(p, FRONT, PORT): target for p in ('TCP', 'UDP')}, {}))
     ready.send(True)
     await asyncio.Event().wait()
-
-
-async def names(ready: Connection) -> None:
-    service = {
-        'metadata': {'name': 'web', 'namespace': 'ns'},
-        'spec': {'clusterIP': '127.96.0.5', 'ports': [{'name': 'http', 'port': 80}]},
-    }
-    sources = ZoneSources({'ns/web': service}.get, lambda ip: [], lambda key: [], lambda ip: [], lambda name: True)
-    server = DnsServer(Env.real(), Zone(sources, 'cluster.local', NAMES), DnsForwarder(list), CollectorRegistry())
-    ready.send(True)
-    await server.run(NAMES, PORT)
 
 
 @contextlib.contextmanager
@@ -174,14 +156,6 @@ def datagrams(side: Destination, seconds: float) -> Figures:
         return timed(side, seconds, lambda: (client.send(b'x'), client.recv(16)))
 
 
-def questions(side: Destination, seconds: float) -> Figures:
-    query = messages.question('web.ns.svc.cluster.local', 'A')
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as client:
-        client.settimeout(5.0)
-        client.connect((side.host, PORT))
-        return timed(side, seconds, lambda: (client.send(query), client.recv(512)))
-
-
 CASES: dict[str, Callable[[Destination, float], Figures]] = {
     'bytes': download,
     f'connections, {CLIENTS} clients': connections,
@@ -192,8 +166,7 @@ CASES: dict[str, Callable[[Destination, float], Figures]] = {
 
 def run(settings: Settings) -> None:
     settings.plan(len(CASES), 2 * settings.seconds)
-    progress.plan(1, settings.seconds)
-    with process(backend) as behind, process(proxy) as between, process(names) as name_server:
+    with process(backend) as behind, process(proxy) as between:
         direct = Destination('direct', BACKEND, behind)
         proxied = Destination('proxy', FRONT, between)
         for case, measure in CASES.items():
@@ -206,5 +179,3 @@ def run(settings: Settings) -> None:
             peer.values.pop('cpu_us', None)  # the backend's, which has another job
             peer.values.pop('cpu_ms_per_gb', None)
             emit('proxy', case, mine, ('direct', peer))
-        progress.step('DNS')
-        emit('dns', 'questions', questions(Destination('dns', NAMES, name_server), settings.seconds))

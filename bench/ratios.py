@@ -11,7 +11,7 @@ NAME = 'breadth'
 ALL = 'all'
 MEAN_TARGETS = {'store': 1.0, ALL: 0.4}
 SMALLER = 'a tenth of the size'
-"""The peer of work that no other program does: ten times that work, each on a tenth of the input. No mean counts it."""
+"""The peer of work that no other program does: ten times its cost on a tenth of the input. No mean counts it."""
 
 
 class Ratio(NamedTuple):

@@ -130,7 +130,11 @@ def heading(column: str) -> str:
 
 
 def singular(case: str) -> str:
-    return re.sub(r'\b1([ -](?:client|watcher|writer|contender|connection|core|process|key))e?s\b', r'1\1', case)
+    return re.sub(
+        r'\b1([ -](?:client|watcher|writer|contender|connection|core|process|key|pod|container|Deployment))e?s\b',
+        r'1\1',
+        case,
+    )
 
 
 def cell(record: Record) -> str:

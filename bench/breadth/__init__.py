@@ -17,10 +17,18 @@ from bench.common import CannotRun, Settings
 from bench.control_plane.wires import WrongAnswer
 from bench.figures import Figures, emit
 from bench.ratios import NAME
+from bench.tables import singular
 from scripts.lab import progress
 from scripts.lab.upstream import SetupError
 
-GROUPS: dict[str, float] = {}
+GROUPS: dict[str, float] = {
+    'api': 50,
+    'controllers': 30,
+    'dns': 8,
+    'kctl': 15,
+    'node': 30,
+    'own': 12,
+}
 """The groups, each with about the seconds that one round of it takes."""
 
 
@@ -43,7 +51,7 @@ def measure(group: str, row: Row, rounds: int) -> None:
         theirs.add(cpu_ms=row.theirs() * 1000)
         if row.target:
             ours.add(target=row.target)
-    emit(NAME, f'{group}: {row.name}', ours, (row.peer, theirs))
+    emit(NAME, f'{group}: {singular(row.name)}', ours, (row.peer, theirs))
 
 
 def _run_group(group: str, patterns: Sequence[str], settings: Settings) -> None:
@@ -53,7 +61,7 @@ def _run_group(group: str, patterns: Sequence[str], settings: Settings) -> None:
     with contextlib.closing(importlib.import_module(f'{__name__}.{group}').rows(settings)) as rows:
         for row in rows:
             names.append(row.name)
-            if any(fnmatchcase(row.name, pattern) for pattern in patterns):
+            if any(fnmatchcase(singular(row.name), pattern) for pattern in patterns):
                 measure(group, row, settings.runs)
                 is_measured = True
     if not is_measured:

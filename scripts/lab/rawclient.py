@@ -70,9 +70,7 @@ class Client:
 
     def send(self, request: Request) -> Answer:
         """Send a request, without the headers whose value is empty. Raises OSError and HTTPException."""
-        connection = next(self._turns)
-        if connection.sock and select.select([connection.sock], [], [], 0)[0]:  # the server has closed it
-            connection.close()
+        connection = self._next()
         headers = {name: value for name, value in {**self._headers, **request.headers}.items() if value}
         try:
             connection.request(request.method, request.target, request.data, headers)
@@ -94,10 +92,15 @@ class Client:
 
     def read(self, path: str, media: str) -> bytes:
         """The body of a GET, which is not decoded."""
-        connection = next(self._turns)
-        connection.close()  # the server may have closed it
+        connection = self._next()
         connection.request('GET', path, headers={**self._headers, 'Accept': media})
         return connection.getresponse().read()
+
+    def _next(self) -> http.client.HTTPSConnection:
+        connection = next(self._turns)
+        if connection.sock and select.select([connection.sock], [], [], 0)[0]:  # the server has closed it
+            connection.close()
+        return connection
 
     def close(self) -> None:
         for connection in self._connections:

@@ -69,6 +69,12 @@ def test_the_benchmark_of_the_control_plane_counts_the_writes_of_each_operation(
     assert writes['watch-pods/protobuf-http2'] >= 0.2, 'five watchers share a write'
 
 
+@pytest.mark.repetition
+def test_the_benchmark_of_breadth_compares_two_sizes_of_what_has_no_peer():
+    times = [figure for figure in bench('breadth', '--case=own') if figure['metric'] == 'cpu_ms']
+    assert 'own: back up 10 pods' in {figure['case'] for figure in times if figure['ratio']}
+
+
 def test_a_setup_pins_the_processes_that_start_in_it():
     before = os.sched_getaffinity(0)
     with Setup(cores=1).pinned():
