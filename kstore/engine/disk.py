@@ -319,7 +319,8 @@ class LmdbView:
         self._check()
         for record in self._rows.scan(table, start, end):
             yield record
-            self._check()  # a scan that was cut short must look neither complete nor damaged
+            if self._revoked:  # a scan that was cut short must look neither complete nor damaged
+                self._check()
 
     def _check(self) -> None:
         if self._revoked:

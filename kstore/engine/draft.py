@@ -1,6 +1,6 @@
 """The records of a write that is not finished yet. Only that write sees them, and no flush or snapshot has them."""
 
-from kstore.engine.layers import Engine, Layer, Leap, Records, Table, Visits, present
+from kstore.engine.layers import Batch, Engine, Layer, Leap, Records, Table, Visits, present, short_and_long
 from kstore.engine.longkeys import STORED_BYTES_MAX
 
 DRAFT_LAYER_RECORDS = 131_072
@@ -29,9 +29,16 @@ class Draft:
     def delete(self, table: Table, key: bytes) -> None:
         self._layer_for(key).set(table, key, None)
 
+    def update(self, table: Table, records: Batch) -> None:
+        short, long = short_and_long(records)
+        self._newest().update(table, short)
+        if long:
+            self._long.update(table, long)
+
     def _layer_for(self, key: bytes) -> Layer:
-        if len(key) > STORED_BYTES_MAX:
-            return self._long
+        return self._long if len(key) > STORED_BYTES_MAX else self._newest()
+
+    def _newest(self) -> Layer:
         if self._layers[-1].records >= DRAFT_LAYER_RECORDS:
             self._layers.append(Layer())
         return self._layers[-1]

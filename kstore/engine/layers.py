@@ -15,7 +15,7 @@ import heapq
 from bisect import bisect_left, insort
 from collections.abc import Iterator, Sequence
 from enum import IntEnum
-from itertools import islice
+from itertools import filterfalse, islice
 from typing import NamedTuple, Protocol
 
 from kstore.engine import longkeys
@@ -55,6 +55,8 @@ class Table(IntEnum):
 Records = Iterator[tuple[bytes, bytes]]
 Visits = Iterator[tuple[bytes, bytes | None]]
 """An iterator of keys and values, in which None is the value of a record whose deletion is not flushed yet."""
+Batch = dict[bytes, bytes | None]
+"""Changes of one table, by ascending key. None deletes a record."""
 
 
 class Leap(NamedTuple):
@@ -127,6 +129,8 @@ class Tables(Protocol):
 
     def delete(self, table: Table, key: bytes) -> None: ...
 
+    def update(self, table: Table, records: Batch) -> None: ...
+
     def scan(self, table: Table, start: bytes = b'', end: bytes | None = None) -> Records: ...
 
     def visit(self, table: Table, start: bytes, end: bytes | None) -> Visits: ...
@@ -164,6 +168,19 @@ class Layer:
             self.records += 1
         values[key] = value
         self.bytes += len(key) + (len(value) if value is not None else 0)
+
+    def update(self, table: int, records: Batch) -> None:
+        """`set` many records."""
+        values = self.values[table]
+        keys = self.keys[table]
+        new = list(filterfalse(values.__contains__, records))
+        among = bisect_left(new, keys[-1]) if keys else 0
+        for key in new[:among]:
+            insort(keys, key)
+        keys += new[among:]
+        values.update(records)
+        self.records += len(new)
+        self.bytes += sum(map(len, records)) + sum(map(len, filter(None, records.values())))
 
     def over(self, base: Visits, table: int, start: bytes, end: bytes | None) -> Visits:
         """`base` with this layer's changes in a range on top of it. It does no work ahead of its reader."""
@@ -210,6 +227,12 @@ def _visit(
 def present(visits: Visits) -> Records:
     """The records that are not deleted."""
     return ((key, value) for key, value in visits if value is not None)
+
+
+def short_and_long(records: Batch) -> tuple[Batch, Batch]:
+    """Divide records into those that a backend can hold, and those with longer keys."""
+    long = {key: records[key] for key in records if len(key) > STORED_BYTES_MAX}
+    return {key: value for key, value in records.items() if key not in long} if long else records, long
 
 
 class Engine:
@@ -265,13 +288,17 @@ class Engine:
         else:
             self._active.set(table, key, None)
 
+    def update(self, table: Table, records: Batch) -> None:
+        short, long = short_and_long(records)
+        self._active.update(table, short)
+        for key, value in long.items():
+            self._set_long(table, key, value)
+
     def merge(self, layer: Layer) -> None:
-        """Make the changes of a layer, one by one."""
-        for table, key, value in layer:
-            if value is None:
-                self.delete(table, key)
-            else:
-                self.put(table, key, value)
+        """Make the changes of a layer."""
+        for table, keys, values in zip(Table, layer.keys, layer.values, strict=True):
+            if keys:
+                self.update(table, {key: values[key] for key in keys})
 
     def adopt(self, layer: Layer) -> None:
         """Take over a layer without long keys, in a time that does not grow with its size."""
@@ -373,7 +400,10 @@ class EngineView:
         self._long = long
 
     def scan(self, table: Table, start: bytes = b'', end: bytes | None = None) -> Records:
-        return present(_visit(self._base, self._layers, self._long, table, (start, end)))
+        return present(self.visit(table, start, end))
+
+    def visit(self, table: Table, start: bytes = b'', end: bytes | None = None) -> Visits:
+        return _visit(self._base, self._layers, self._long, table, (start, end))
 
     def close(self) -> None:
         self._base.close()

@@ -122,7 +122,7 @@ class Rows:
                     if end is not None and key >= end:
                         return
                     if whole:
-                        digest += ROW_WEIGHT + int.from_bytes(row[-4:], 'little')
+                        digest += ROW_WEIGHT + CRC.unpack_from(row, -4)[0]
                     previous = key
                     yield key, row[:-4]
         except lmdb.Error as e:

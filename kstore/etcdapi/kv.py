@@ -9,6 +9,7 @@ from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
 from kcore.pacing import run_in_slices
+from kcore.protobuf import varint
 from kstore.command import Action
 from kstore.errors import ResultTooLarge, StoreError
 from kstore.etcdapi import translation
@@ -23,6 +24,7 @@ from kstore.mvcc import operations
 from kstore.wire import pack
 
 SWEEP_POLL_S = 0.02
+_SUCCEEDED: bytes = pb.TxnResponse(succeeded=True).SerializeToString()
 
 
 class KeyValues:
@@ -157,4 +159,15 @@ def _delete_response(result: Sequence[Any]) -> bytes:
 
 
 def _txn_response(asked: translation.Transaction, result: Sequence[Any]) -> bytes:
-    return bytes(translation.fill_txn(pb.TxnResponse(), asked, result).SerializeToString())
+    """Encode a TxnResponse. Neighbours with equal results, such as puts, are encoded once."""
+    _, succeeded, results = result
+    parts = [_SUCCEEDED] if succeeded else []
+    previous = None
+    field = b''
+    for op, done in zip(asked[1 if succeeded else 2], results, strict=True):
+        if (op[0], done) != previous:
+            previous = op[0], done
+            response = translation.fill_operation(pb.ResponseOp(), op, done).SerializeToString()
+            field = b'\x1a' + varint(len(response)) + response
+        parts.append(field)
+    return b''.join(parts)

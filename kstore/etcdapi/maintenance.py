@@ -15,23 +15,26 @@ from google_crc32c import extend as crc32c
 from kcore.etcd import ETCD_VERSION, errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.calls import Call
-from kcore.pacing import run_in_slices
-from kcore.steps import Steps
+from kcore.protobuf import message
+from kcore.steps import ROW_BYTES, SteppedJob, Steps
 from kstore.command import Action
 from kstore.errors import Refused
 from kstore.etcdapi.cluster import catch_up, move_leader
 from kstore.etcdapi.core import EtcdApi, Handler
 from kstore.etcdfile import rows
-from kstore.etcdfile.bolt import BoltWriter
+from kstore.etcdfile.bolt import PAGE_BYTES, BoltWriter, Page
 from kstore.member.backups import STALLED_S, BackupPlaces
 from kstore.member.tickets import answer_of
-from kstore.model import NO_END, KeyValue
-from kstore.mvcc.records import VersionPlace
-from kstore.mvcc.walk import Moment, RangeScan
+from kstore.model import NO_END
+from kstore.mvcc.records import PLACE
+from kstore.mvcc.store import Store
+from kstore.mvcc.walk import Moment, RangeScan, place_at
 from kstore.state.transfer import StoreContents, read_out
 
-CHUNK_BYTES = 32 * 1024
-"""The part of a snapshot or a hash that is made in one iteration of the event loop."""
+CHUNK_BYTES = 60 * 1024
+"""The part of a snapshot that is made in one iteration of the event loop. With its framing it fits into one write."""
+HASH_ROWS = 3
+"""What it costs to hash a version: see `kcore.steps`."""
 _ALARMS = {'NOSPACE': 1, 'CORRUPT': 2}
 
 
@@ -136,10 +139,13 @@ class Maintenance:
             for _ in _chunks(layout.body(rows.buckets(contents))):
                 await pause()
             remaining = layout.size_bytes
-            for chunk in _chunks(chain([layout.head()], BoltWriter().body(rows.buckets(contents)))):
-                remaining -= len(chunk)
+            encoded = (b''.join(map(Page.encode, some)) for some in _chunks(BoltWriter().body(rows.buckets(contents))))
+            for chunk in chain([layout.head()], encoded):
                 digest.update(chunk)
-                call.send(pb.SnapshotResponse(remaining_bytes=remaining, blob=chunk).SerializeToString())
+                for at in range(0, len(chunk), CHUNK_BYTES):  # one page may be larger
+                    blob = chunk[at : at + CHUNK_BYTES]
+                    remaining -= len(blob)
+                    call.send(message((2, remaining), (3, blob)))
                 await pause()
         call.send(pb.SnapshotResponse(blob=digest.digest()).SerializeToString())
 
@@ -153,46 +159,50 @@ class Maintenance:
         store = self._member.store
         store.check_revision(request.revision)
         with self._contents(call) as (contents, pause), store.holding(store.compacted):
-            revision = max(request.revision, 0) or contents.revision
-            compacted = contents.compacted
-            is_empty = await run_in_slices(
-                self._is_empty(revision)
-            )  # etcd then counts all that the compaction has left
-            crc = crc32c(0, b'key')
-            current_at = compacted if is_empty else revision
-            unpaused = 0
-            for version in contents.versions:
-                if version.kv.mod_revision > revision:
-                    break
-                row = b''.join(rows.version_row(version))
-                if version.kv.mod_revision > compacted or await run_in_slices(self._is_current(version.kv, current_at)):
-                    crc = crc32c(crc, row)
-                unpaused = unpaused + len(row)
-                if unpaused >= CHUNK_BYTES:
-                    unpaused = 0
+            hashing = _hashed(store, contents, max(request.revision, 0) or contents.revision)
+            with contextlib.closing(SteppedJob(hashing)) as job:
+                while not job.advance():
                     await pause()
         header = self._api.header(contents.revision)
-        return pb.HashKVResponse(header=header, hash=crc, compact_revision=compacted or -1)
-
-    def _is_empty(self, revision: int) -> Steps[bool]:
-        walk = RangeScan(self._member.store, b'\0', NO_END, Moment(revision))
-        while not walk.is_done:
-            if (yield from walk.batch()):
-                return False
-        return True
-
-    def _is_current(self, kv: KeyValue, revision: int) -> Steps[bool]:
-        rows = yield from RangeScan(self._member.store, kv.key, None, Moment(revision)).batch()
-        return any(VersionPlace.of(place).mod == kv.mod_revision for _, place in rows)
+        return pb.HashKVResponse(header=header, hash=job.result, compact_revision=contents.compacted or -1)
 
 
-def _chunks(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    """The same bytes in chunks of CHUNK_BYTES."""
-    pending = bytearray()
-    for piece in pieces:
-        pending += piece
-        while len(pending) >= CHUNK_BYTES:
-            yield bytes(pending[:CHUNK_BYTES])
-            del pending[:CHUNK_BYTES]
-    if pending:
-        yield bytes(pending)
+def _hashed(store: Store, contents: StoreContents, revision: int) -> Steps[int]:
+    compacted = contents.compacted
+    is_empty = yield from _is_empty(store, revision)  # etcd then counts all that the compaction has left
+    current_at = Moment(compacted if is_empty else revision)
+    crc = crc32c(0, b'key')
+    for version in contents.versions:
+        key, _, _, mod, _, _ = version[1]
+        if mod > revision:
+            break
+        place, kv = rows.version_row(version)
+        yield HASH_ROWS + len(kv) // ROW_BYTES
+        if mod <= compacted:
+            current = yield from place_at(store, key, current_at)
+            if current is None or PLACE.unpack(current)[1] != mod:
+                continue
+        crc = crc32c(crc, place + kv)
+    return int(crc)
+
+
+def _is_empty(store: Store, revision: int) -> Steps[bool]:
+    walk = RangeScan(store, b'\0', NO_END, Moment(revision))
+    while not walk.is_done:
+        if (yield from walk.batch()):
+            return False
+    return True
+
+
+def _chunks(pages: Iterable[Page]) -> Iterator[list[Page]]:
+    """The pages in lists of at most CHUNK_BYTES. A larger page is a list by itself."""
+    chunk: list[Page] = []
+    size = 0
+    for page in pages:
+        if chunk and size + page.pages * PAGE_BYTES > CHUNK_BYTES:
+            yield chunk
+            chunk = []
+            size = 0
+        chunk.append(page)
+        size += page.pages * PAGE_BYTES
+    yield chunk

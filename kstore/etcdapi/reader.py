@@ -4,8 +4,10 @@ etcd answers a range of any length with one message. A long one is read here in 
 other requests are served in between.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+
+from msgpack import unpackb
 
 from kcore.etcd import errors
 from kcore.etcd import messages as pb
@@ -17,16 +19,16 @@ from kcore.steps import SteppedJob, Steps
 from kstore.command import Caller
 from kstore.etcdapi import translation
 from kstore.etcdapi.core import EtcdApi, Parts
+from kstore.etcdfile.keyvalues import VARINTS, encode
 from kstore.model import RangeQuery
 from kstore.mvcc import operations, txn
-from kstore.mvcc.reading import UNLIMITED, AnswerLimits, RangeRead, RangeResult
+from kstore.mvcc.reading import UNLIMITED, AnswerLimits, Listing, RangeRead, RangeResult, keys_only
+from kstore.mvcc.records import Fields
 from kstore.mvcc.store import Store
-from kstore.mvcc.walk import Moment, cost_of
+from kstore.mvcc.walk import Moment, Row
 
 REPLY_BYTES_MAX = 192 * 1024 * 1024
 """The size limit of the key-values in one response."""
-PART_ROWS = 1_024
-"""The work, counted in rows, after which a response begins a new piece."""
 
 Plan = Callable[[], Steps[Parts]]
 """A function that begins a read. It checks the permission, and answers from the state at its first step."""
@@ -35,6 +37,28 @@ Plan = Callable[[], Steps[Parts]]
 def embedded(number: int, parts: Parts) -> Parts:
     """Encode a protobuf message as the field `number` of an enclosing message."""
     return [varint(number << 3 | BYTES) + varint(sum(map(len, parts))), *parts]
+
+
+def _kvs_fields(kvs: Iterable[Fields]) -> bytes:
+    """Encode key-values as the field `kvs` of a RangeResponse."""
+    parts: list[bytes] = []
+    for kv in map(encode, kvs):
+        parts += b'\x12', VARINTS[len(kv)], kv
+    return b''.join(parts)
+
+
+class _ProtobufListing(Listing):
+    """Encodes the key-values of a RangeResponse, in pieces that can be concatenated."""
+
+    def with_values(self, kvs: list[bytes]) -> list[bytes]:
+        return [_kvs_fields(map(unpackb, kvs))]
+
+    def without_values(self, rows: Sequence[Row]) -> list[bytes]:
+        return [_kvs_fields(keys_only(rows))]
+
+
+_PROTOBUF = _ProtobufListing()
+_COUNT_OF_ONE = message((4, 1))
 
 
 class Reply:
@@ -52,31 +76,16 @@ class Reply:
         """Read and encode a range at a moment that the caller holds, unless the query names a revision."""
         if query.revision:
             moment = Moment(query.revision)
-        found = yield from RangeRead(self._store, query, moment, self.room).result()
-        return (yield from self.encode(found))
+        found = yield from RangeRead(self._store, query, moment, self.room, listing=_PROTOBUF).result()
+        return self.fields(found)
 
-    def encode(self, found: RangeResult) -> Steps[Parts]:
-        """The fields of a RangeResponse but the header. Empties `found.kvs`. Raises GrpcError if it is too large."""
-        parts = []
-        response = pb.RangeResponse()
-        size = 0
-        found.kvs.reverse()
-        while found.kvs:
-            kv = found.kvs.pop()  # so they are freed in steps too
-            translation.fill_key_value(response.kvs.add(), kv)
-            self._left -= len(kv)
-            size += cost_of(kv)
-            if size >= PART_ROWS:
-                parts.append(response.SerializeToString())  # such encodings can be concatenated
-                response = pb.RangeResponse()
-                yield size
-                size = 0
+    def fields(self, found: RangeResult) -> Parts:
+        """The fields of a RangeResponse but the header. Raises GrpcError if it is too large."""
+        self._left -= sum(map(len, found.kvs))
         if found.cut or self._left <= 0:
             text = f'etcdserver: the response is larger than {REPLY_BYTES_MAX} bytes; read it in parts with a limit'
             raise GrpcError(Code.RESOURCE_EXHAUSTED, text)
-        response.count = found.total
-        response.more = found.more
-        return [*parts, response.SerializeToString()]
+        return [*found.kvs, message((3, found.more), (4, found.total))]
 
 
 class RangeReader:
@@ -107,9 +116,8 @@ class RangeReader:
     def _range(self, caller: Caller | None, query: RangeQuery) -> Steps[Parts]:
         self._member.fsm.auth.check_read(caller, query.key, query.end)
         reply = Reply(self._store)
-        found = yield from self._store.reading(query, reply.room)
-        parts = yield from reply.encode(found)
-        return [self._api.header_field(found.revision), *parts]
+        found = yield from self._store.reading(query, reply.room, listing=_PROTOBUF)
+        return [self._api.header_field(found.revision), *reply.fields(found)]
 
     def _txn(self, caller: Caller | None, transaction: operations.Txn) -> Steps[Parts]:
         store = self._store
@@ -150,11 +158,8 @@ class RangeReader:
         self._member.fsm.auth.check_read(caller, key, None)
         self._store.check_whole()
         kv = self._store.current(key)
-        response = pb.RangeResponse()
-        if kv is not None:
-            response.count = 1
-            translation.fill_key_value(response.kvs.add(), kv)
-        call.reply(self._api.header_field() + response.SerializeToString())
+        found = b'' if kv is None else _kvs_fields([unpackb(kv)]) + _COUNT_OF_ONE
+        call.reply(self._api.header_field() + found)
 
     def _read(self, call: Call, plan: Plan) -> None:
         self._turns.begin(call.client, partial(call.run, self._begin, call, plan))

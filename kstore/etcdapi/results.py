@@ -20,20 +20,19 @@ RANGE_BYTES = 1024 * 1024
 CALL_BYTES = 4096
 """The memory that a waiting write is assumed to hold besides its request."""
 _PREV_KV = int(PutFlag.PREV_KV)
+_PUT, _DELETE, _RANGE = map(int, (Do.PUT, Do.DELETE, Do.RANGE))
 
 
 def estimate(store: Store, op: Sequence[Any]) -> int:
     """The size of the key-values in the result of an operation, if it ran now. It stops counting at a large one."""
-    match op:
-        case Do.TXN, _, *branches:
-            return max(_of_branch(store, branch) for branch in branches)
-        case Do.RANGE, key, *rest:
-            return _size(store, key, rest[0] if rest else None)
-        case Do.PUT, key, _, _, flags if flags & _PREV_KV:
-            return _size(store, key, None)
-        case Do.DELETE, key, end, flags if flags & _PREV_KV:
-            return _size(store, key, end)
-    return 0
+    kind = op[0]
+    if kind == _PUT:
+        return _size(store, op[1], None) if len(op) > 4 and op[4] & _PREV_KV else 0
+    if kind == _RANGE:
+        return _size(store, op[1], op[2] if len(op) > 2 else None)
+    if kind == _DELETE:
+        return _size(store, op[1], op[2]) if op[3] & _PREV_KV else 0
+    return max(_of_branch(store, op[2]), _of_branch(store, op[3]))
 
 
 def _of_branch(store: Store, branch: Sequence[Any]) -> int:

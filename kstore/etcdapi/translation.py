@@ -6,8 +6,6 @@ A request is checked as etcd checks it, and in the same order. Source: etcd's se
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-import msgpack
-
 from kcore.etcd import errors
 from kcore.etcd import messages as pb
 from kcore.network.grpc.status import Code, GrpcError
@@ -137,11 +135,6 @@ def _operation(op: pb.RequestOp, ops_left: int) -> list[Any]:
 def key_value(raw: Sequence[Any]) -> pb.KeyValue:
     key, value, create, mod, version, lease = raw
     return pb.KeyValue(key=key, value=value, create_revision=create, mod_revision=mod, version=version, lease=lease)
-
-
-def fill_key_value(kv: pb.KeyValue, packed: bytes) -> None:
-    """Set the fields of a key-value in place. A message that is passed to another is encoded and parsed again."""
-    kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease = msgpack.unpackb(packed)
 
 
 def add_key_values(field: Any, kvs: Iterable[Sequence[Any]]) -> None:

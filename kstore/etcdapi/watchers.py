@@ -8,19 +8,23 @@ there when it reads again.
 
 import asyncio
 import contextlib
+from bisect import bisect_left, bisect_right
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import cached_property, partial
-from itertools import groupby
+from itertools import accumulate
 from typing import Protocol
+
+from msgpack import unpackb
 
 from kcore.etcd import messages as pb
 from kcore.steps import ROW_BYTES
 from kstore.errors import Compacted, Corrupt
 from kstore.etcdapi.core import EtcdApi
-from kstore.etcdapi.translation import fill_key_value
+from kstore.etcdfile.keyvalues import VARINTS, encode
 from kstore.model import WatchFlag
 from kstore.mvcc.encoding import FRAGMENT_BYTES, Encoding, Fragments, Scope
+from kstore.mvcc.records import HEAD
 from kstore.mvcc.store import Change, Store
 from kstore.mvcc.watch import WATCH_ROWS, HistoryCursor
 
@@ -64,33 +68,45 @@ class EventBatch:
         found = []
         for revision, events in self._parts():
             header = self._api.header_field(revision)
-            *first, last = _bundles([event] for event in events)
+            *first, last = _bundles(events)
             found += [*(header + more + b''.join(bundle) for bundle in first), header + b''.join(last)]
         return found
 
     def _parts(self) -> list[tuple[int, list[bytes]]]:
-        if self.size <= FRAGMENT_BYTES or _revision_of(self._events[0]) == _revision_of(self._events[-1]):
-            return [(self._revision, self._events)]
-        *first, last = _bundles(list(events) for _, events in groupby(self._events, _revision_of))
-        return [*((_revision_of(events[-1]), events) for events in first), (self._revision, last)]
+        """The events in parts of at most FRAGMENT_BYTES, each with its revision. A larger revision is a part."""
+        events = self._events
+        if self.size <= FRAGMENT_BYTES:
+            return [(self._revision, events)]
+        offsets = [0, *accumulate(map(len, events))]
+        parts = []
+        start = 0
+        while (stop := bisect_right(offsets, offsets[start] + FRAGMENT_BYTES) - 1) < len(events):
+            revision = _revision_of(events[stop])
+            if revision == _revision_of(events[-1]) == _revision_of(events[start]):
+                break
+            stop = bisect_left(events, revision, start, stop, key=_revision_of)
+            if stop == start:
+                stop = bisect_right(events, revision, start, key=_revision_of)
+            parts.append((_revision_of(events[stop - 1]), events[start:stop]))
+            start = stop
+        return [*parts, (self._revision, events[start:])]
 
 
 def _revision_of(event: bytes) -> int:
     return int(pb.WatchResponse.FromString(event).events[0].kv.mod_revision)
 
 
-def _bundles(groups: Iterator[list[bytes]]) -> Iterator[list[bytes]]:
-    """Join groups of events to bundles of at most FRAGMENT_BYTES. A larger group is a bundle by itself."""
+def _bundles(events: list[bytes]) -> Iterator[list[bytes]]:
+    """Divide events into bundles of at most FRAGMENT_BYTES. A larger event is a bundle by itself."""
     bundle: list[bytes] = []
     size = 0
-    for group in groups:
-        more = sum(map(len, group))
-        if bundle and size + more > FRAGMENT_BYTES:
+    for event in events:
+        if bundle and size + len(event) > FRAGMENT_BYTES:
             yield bundle
             bundle = []
             size = 0
-        bundle += group
-        size += more
+        bundle.append(event)
+        size += len(event)
     yield bundle
 
 
@@ -101,20 +117,17 @@ class _Protobuf(Encoding):
         self._api = api
 
     def event(self, store: Store, change: Change, flags: int) -> bytes:
-        response = pb.WatchResponse()
-        event = response.events.add()
-        fill_key_value(event.kv, change.key_value)
-        if not change.is_put:
-            event.type = pb.Event.DELETE
-        if flags & _PREV_KV:
-            previous = store.previous(change)
-            if previous:
-                fill_key_value(event.prev_kv, previous)
-        return bytes(response.SerializeToString())
+        record = change.record
+        kv = encode(unpackb(record[HEAD:]))
+        start = (b'\x12' if record[HEAD - 1] else b'\x08\x01\x12') + VARINTS[len(kv)]  # a deletion's type, and `kv`
+        if flags & _PREV_KV and (packed := store.previous(change)):
+            previous = encode(unpackb(packed))
+            kv = b''.join((kv, b'\x1a', VARINTS[len(previous)], previous))
+        return b''.join((b'\x5a', VARINTS[len(start) + len(kv)], start, kv))
 
-    def past_event(self, store: Store, change: Change, flags: int) -> bytes:
-        """Encode an event from history. One at the compacted revision has no previous value."""
-        return self.event(store, change, flags if change.revision > store.compacted else 0)
+    def past_events(self, store: Store, changes: Iterable[Change], flags: int) -> list[bytes]:
+        """Encode events from history. One at the compacted revision has no previous value."""
+        return [self.event(store, change, flags if change.revision > store.compacted else 0) for change in changes]
 
     def batch(self, feed: int, events: list[bytes], revision: int) -> EventBatch:
         return EventBatch(self._api, events, revision)

@@ -7,7 +7,9 @@ Source: go.etcd.io/bbolt, internal/common. PyPI has no maintained library for th
 """
 
 import os
+from collections import deque
 from collections.abc import Generator, Iterable, Iterator, Mapping
+from itertools import pairwise
 from struct import Struct
 from typing import BinaryIO, NamedTuple
 
@@ -21,6 +23,8 @@ DEPTH_MAX = 32
 """The most levels of a tree that is read."""
 
 Row = tuple[bytes, bytes]
+_Leaf = tuple[int, int, int]
+"""The offsets at which a leaf begins and ends, and the number of its elements."""
 
 _MAGIC = 0xED0CDAED
 _VERSION = 2
@@ -67,11 +71,38 @@ def begins_file(start: bytes) -> bool:
 # -- writing ---------------------------------------------------------------------------------------------------------
 
 
+class Page(NamedTuple):
+    """A node of a tree, before it is encoded."""
+
+    number: int
+    pages: int
+    """The page itself, and those that it overflows into."""
+    rows: list[Row]
+    is_branch: bool
+    flags: int
+
+    def encode(self) -> bytes:
+        number, pages, rows, is_branch, flags = self
+        table = [_HEADER.pack(number, _BRANCH if is_branch else _LEAF, len(rows), pages - 1)]
+        data: list[bytes] = []
+        distance = len(rows) * _ELEMENT_BYTES
+        for key, value in rows:
+            if is_branch:
+                table.append(_BRANCH_ELEMENT.pack(distance, len(key), int.from_bytes(value, 'little')))
+                data.append(key)
+                distance += len(key) - _ELEMENT_BYTES
+            else:
+                table.append(_LEAF_ELEMENT.pack(flags, distance, len(key), len(value)))
+                data += key, value
+                distance += len(key) + len(value) - _ELEMENT_BYTES
+        return b''.join(table + data).ljust(pages * PAGE_BYTES, b'\0')
+
+
 class BoltWriter:
     """Builds the trees from their leaves upwards, and holds about one page for each level.
 
-    A file is `head()` followed by `body()`, but the head is known only after the body. To stream a file, run `body`
-    twice on the same rows.
+    A file is `head()` followed by the pages of `body()`, but the head is known only after the body. To stream a file,
+    run `body` twice on the same rows, and encode its pages only the second time.
     """
 
     def __init__(self) -> None:
@@ -92,7 +123,7 @@ class BoltWriter:
         pages.append(_HEADER.pack(2, _FREELIST, 0, 0))
         return b''.join(page.ljust(PAGE_BYTES, b'\0') for page in pages)
 
-    def body(self, buckets: Mapping[bytes, Iterable[Row]]) -> Iterator[bytes]:
+    def body(self, buckets: Mapping[bytes, Iterable[Row]]) -> Iterator[Page]:
         """The pages of these buckets, whose rows come by ascending key."""
         roots = []
         for name in sorted(buckets):
@@ -100,70 +131,65 @@ class BoltWriter:
             roots.append((name, _BUCKET.pack(root, 0)))
         self._root = yield from self._tree(roots, _IS_BUCKET)
 
-    def _tree(self, rows: Iterable[Row], flags: int) -> Generator[bytes, None, int]:
+    def _tree(self, rows: Iterable[Row], flags: int) -> Generator[Page, None, int]:
         """Yield the pages of one tree, and return the number of its root."""
-        levels = [_Level()]
+        levels = [_Level(is_branch=False)]
+        add = levels[0].add
         for row in rows:
-            levels[0].add(row)
+            full = add(row)
             depth = 0
-            while full := levels[depth].take_page():
-                yield self._child(levels, depth, full, flags)
+            while full:
+                page = self._page(*full, depth, flags)
+                yield page
                 depth += 1
-        for depth, level in enumerate(levels[:-1]):
-            yield self._child(levels, depth, level.rows, flags)
-        root = self._pages
-        yield self._page(levels[-1].rows, len(levels) - 1, flags)
-        return root
+                if depth == len(levels):
+                    levels.append(_Level(is_branch=True))
+                full = levels[depth].add(_link(page))
+        for depth, (level, parent) in enumerate(pairwise(levels)):
+            page = self._page(level.rows, level.size, depth, flags)
+            yield page
+            parent.add(_link(page), is_last=True)
+        root = self._page(levels[-1].rows, levels[-1].size, len(levels) - 1, flags)
+        yield root
+        return root.number
 
-    def _child(self, levels: list[_Level], depth: int, rows: list[Row], flags: int) -> bytes:
-        """Encode a page, and add its first key to the parent level."""
-        if depth + 1 == len(levels):
-            levels.append(_Level())
-        levels[depth + 1].add((rows[0][0], self._pages.to_bytes(8, 'little')))
-        return self._page(rows, depth, flags)
+    def _page(self, rows: list[Row], size: int, depth: int, flags: int) -> Page:
+        page = Page(self._pages, -(-size // PAGE_BYTES), rows, depth > 0, flags)
+        self._pages += page.pages
+        return page
 
-    def _page(self, rows: list[Row], depth: int, flags: int) -> bytes:
-        table = []
-        data = []
-        distance = len(rows) * _ELEMENT_BYTES
-        for key, value in rows:
-            if depth:
-                table.append(_BRANCH_ELEMENT.pack(distance, len(key), int.from_bytes(value, 'little')))
-                data.append(key)
-            else:
-                table.append(_LEAF_ELEMENT.pack(flags, distance, len(key), len(value)))
-                data.append(key + value)
-            distance += len(data[-1]) - _ELEMENT_BYTES
-        body = b''.join(table + data)
-        pages = -(-(_HEADER.size + len(body)) // PAGE_BYTES)
-        header = _HEADER.pack(self._pages, _BRANCH if depth else _LEAF, len(rows), pages - 1)
-        self._pages += pages
-        return (header + body).ljust(pages * PAGE_BYTES, b'\0')
+
+def _link(page: Page) -> Row:
+    """The row that stands for a page in its parent."""
+    return page.rows[0][0], page.number.to_bytes(8, 'little')
 
 
 class _Level:
     """The rows of one level of a tree that are in no page yet."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_branch: bool) -> None:
         self.rows: list[Row] = []
-        self._bytes = _HEADER.size
+        self.size = _HEADER.size
+        """The bytes of a page with these rows."""
+        self._newest_size = 0
+        self._overhead = _ELEMENT_BYTES - 8 if is_branch else _ELEMENT_BYTES  # a branch's element includes the value
 
-    def add(self, row: Row) -> None:
-        self.rows.append(row)
-        self._bytes += _size(row)
+    def add(self, row: Row, *, is_last: bool = False) -> tuple[list[Row], int] | None:
+        """Add a row. Returns the rows and the size of a full page, if there is one.
 
-    def take_page(self) -> list[Row]:
-        """The rows of a full page, if there is one. Two stay: bbolt panics on a branch with a single child."""
-        if len(self.rows) < 4 or self._bytes - _size(self.rows[-1]) <= PAGE_BYTES:
-            return []
-        page = self.rows[:-2]
-        self.rows = self.rows[-2:]
-        self._bytes = _HEADER.size + sum(map(_size, self.rows))
-        return page
-
-
-def _size(row: Row) -> int:
-    return _ELEMENT_BYTES + len(row[0]) + len(row[1])
+        Two rows stay, because bbolt panics on a branch with a single child.
+        """
+        rows = self.rows
+        rows.append(row)
+        before = self.size
+        previous = self._newest_size
+        self._newest_size = size = self._overhead + len(row[0]) + len(row[1])
+        if before <= PAGE_BYTES or len(rows) < 4 or is_last:
+            self.size += size
+            return None
+        self.rows = rows[-2:]
+        self.size = _HEADER.size + previous + size
+        return rows[:-2], before - previous
 
 
 # -- reading ---------------------------------------------------------------------------------------------------------
@@ -190,28 +216,35 @@ class Reader:
             raise Corrupt('it is cut short')
 
     def has(self, bucket: bytes) -> bool:
-        return any(name == bucket for _, name, _, _ in self._page(self._root, [self._pages], 0))
+        return any(name == bucket for _, name, _, _ in self._elements(self._page(self._root, [self._pages], 0)))
 
     def rows(self, bucket: bytes) -> Iterator[Row]:
         """The rows of a bucket, by ascending key. A bucket that does not exist has none."""
-        for flags, name, at, size in self._page(self._root, [self._pages], 0):
+        previous = b''
+        for flags, key, at, size in self._elements(self._leaves(bucket)):
+            if flags or key <= previous:
+                raise Corrupt(f'the bucket {bucket.decode()} is out of order, or holds another bucket')
+            previous = key
+            yield key, self._read(at, size)
+
+    def last_key(self, bucket: bytes) -> bytes | None:
+        """The key of a bucket's last row; None if it has none. Only `rows` checks that it is the highest."""
+        last = deque((leaf for leaf in self._leaves(bucket) if leaf[2]), maxlen=1)
+        return max((key for _, key, _, _ in self._elements(last)), default=None)
+
+    def _leaves(self, bucket: bytes) -> Iterator[_Leaf]:
+        for flags, name, at, size in self._elements(self._page(self._root, [self._pages], 0)):
             if name != bucket:
                 continue
             if not flags & _IS_BUCKET or size < _BUCKET.size:
                 raise Corrupt(f'{bucket.decode()} is no bucket')
             root, _ = _BUCKET.unpack(self._read(at, _BUCKET.size))
             budget = [self._pages]
-            found = self._page(root, budget, 0) if root else self._node(at + _BUCKET.size, at + size, budget, 0)
-            yield from self._values(bucket, found)
-            return
-
-    def _values(self, bucket: bytes, found: Iterator[tuple[int, bytes, int, int]]) -> Iterator[Row]:
-        previous = b''
-        for flags, key, at, size in found:
-            if flags or key <= previous:
-                raise Corrupt(f'the bucket {bucket.decode()} is out of order, or holds another bucket')
-            previous = key
-            yield key, self._read(at, size)
+            if root:
+                return self._page(root, budget, 0)
+            start = at + _BUCKET.size
+            return self._node(start, at + size, self._read(start, _HEADER.size), budget, 0)
+        return iter(())
 
     def _meta(self, at: int) -> _Meta | None:
         data = self._read(at, _META_END)[_HEADER.size :]
@@ -219,36 +252,44 @@ class Reader:
         sound = (meta.magic, meta.version) == (_MAGIC, _VERSION) and _checksum(data[:-8]) == data[-8:]
         return meta if sound and meta.page_bytes >= 512 else None
 
-    def _page(self, number: int, budget: list[int], depth: int) -> Iterator[tuple[int, bytes, int, int]]:
-        """Iterate over the elements at or below a page. `budget` counts the pages left to visit, which ends a loop."""
+    def _page(self, number: int, budget: list[int], depth: int) -> Iterator[_Leaf]:
+        """Iterate over the leaves at or below a page. `budget` counts the pages left to visit, which ends a loop."""
         if not 2 <= number < self._pages:
             raise Corrupt(f'it has no page {number}')
         start = number * self._page_bytes
-        own_number, _, _, overflow = _HEADER.unpack(self._read(start, _HEADER.size))
+        header = self._read(start, _HEADER.size)
+        own_number, _, _, overflow = _HEADER.unpack(header)
         budget[0] -= 1 + overflow
         if own_number != number or number + overflow >= self._pages or budget[0] < 0 or depth > DEPTH_MAX:
             raise Corrupt(f'page {number} is damaged, or its tree has a loop')
-        return self._node(start, start + (1 + overflow) * self._page_bytes, budget, depth)
+        return self._node(start, start + (1 + overflow) * self._page_bytes, header, budget, depth)
 
-    def _node(self, start: int, end: int, budget: list[int], depth: int) -> Iterator[tuple[int, bytes, int, int]]:
-        """The flags, the key, and the offset and size of the value of each element at or below a page."""
-        _, kind, count, _ = _HEADER.unpack(self._read(start, _HEADER.size))
+    def _node(self, start: int, end: int, header: bytes, budget: list[int], depth: int) -> Iterator[_Leaf]:
+        _, kind, count, _ = _HEADER.unpack(header)
         first = start + _HEADER.size
-        used = first + count * _ELEMENT_BYTES
-        if kind not in (_BRANCH, _LEAF) or used > end:
+        if kind not in (_BRANCH, _LEAF) or first + count * _ELEMENT_BYTES > end:
             raise Corrupt(f'the page at byte {start} is damaged')
-        table = self._read(first, used - first)
-        if kind == _BRANCH:
-            for _, _, child in _BRANCH_ELEMENT.iter_unpack(table):
-                yield from self._page(child, budget, depth + 1)
+        if kind == _LEAF:
+            yield start, end, count
             return
-        for n, (flags, distance, key_bytes, value_bytes) in enumerate(_LEAF_ELEMENT.iter_unpack(table)):
-            at = first + n * _ELEMENT_BYTES + distance
-            overlaps = at < used
-            used = at + key_bytes + value_bytes
-            if overlaps or used > end:
-                raise Corrupt(f'the rows of the page at byte {start} overlap, or leave it')
-            yield flags, self._read(at, key_bytes), at + key_bytes, value_bytes
+        for _, _, child in _BRANCH_ELEMENT.iter_unpack(self._read(first, count * _ELEMENT_BYTES)):
+            yield from self._page(child, budget, depth + 1)
+
+    def _elements(self, leaves: Iterable[_Leaf]) -> Iterator[tuple[int, bytes, int, int]]:
+        """The flags, the key, and the offset and size of the value of each element of the leaves."""
+        for start, end, count in leaves:
+            element = start + _HEADER.size
+            used = element + count * _ELEMENT_BYTES
+            for flags, distance, key_bytes, value_bytes in _LEAF_ELEMENT.iter_unpack(
+                self._read(element, used - element)
+            ):
+                at = element + distance
+                overlaps = at < used
+                used = at + key_bytes + value_bytes
+                if overlaps or used > end:
+                    raise Corrupt(f'the rows of the page at byte {start} overlap, or leave it')
+                yield flags, self._read(at, key_bytes), at + key_bytes, value_bytes
+                element += _ELEMENT_BYTES
 
     def _read(self, at: int, size: int) -> bytes:
         if size > ROW_BYTES_MAX:

@@ -16,8 +16,8 @@ from kcore import protobuf
 from kcore.etcd import messages as pb
 from kstore.command import COMMAND_BYTES_MAX
 from kstore.errors import Corrupt
+from kstore.etcdfile import keyvalues
 from kstore.etcdfile.bolt import Reader, Row
-from kstore.model import KeyValue
 from kstore.mvcc.lease import LEASES_MAX, TTL_S_MAX
 from kstore.state.auth import Accounts, Permission, User
 from kstore.state.transfer import StoreContents, Version
@@ -50,12 +50,12 @@ def buckets(contents: StoreContents) -> dict[bytes, Iterable[Row]]:
 
 
 def version_row(version: Version) -> Row:
-    sub, (key, value, create, mod, number, lease) = version
+    sub, kv = version
+    key, _, _, mod, number, _ = kv
     place = _REVISION.pack(mod, b'_', sub)
     if not number:
-        return place + _TOMBSTONE, pb.KeyValue(key=key).SerializeToString()
-    kv = pb.KeyValue(key=key, value=value, create_revision=create, mod_revision=mod, version=number, lease=lease)
-    return place, kv.SerializeToString()
+        return place + _TOMBSTONE, keyvalues.encode((key, b'', 0, 0, 0, 0))
+    return place, keyvalues.encode(kv)
 
 
 def _lease_row(lease: int, ttl_s: int) -> Row:
@@ -102,7 +102,8 @@ def contents(reader: Reader) -> StoreContents:
         raise Corrupt("it is a bbolt file, but not etcd's")
     marks = [_revision(value)[0] for name, value in reader.rows(b'meta') if name in _COMPACTED]
     compacted = max(marks, default=0)
-    newest = max((_revision(place)[0] for place, _ in reader.rows(b'key')), default=1)
+    last = reader.last_key(b'key')
+    newest = 1 if last is None else _revision(last)[0]
     leases = [_lease(value) for _, value in islice(reader.rows(b'lease'), LEASES_MAX + 1)]
     if len(leases) > LEASES_MAX:
         raise Corrupt(f'it has more than {LEASES_MAX} leases')
@@ -123,17 +124,19 @@ def _versions(reader: Reader) -> Iterator[Version]:
     for place, value in reader.rows(b'key'):
         if not value:  # `etcdutl snapshot restore --bump-revision` marks its revision so
             continue
-        (revision, sub) = _revision(place)
+        position = revision, sub = _revision(place)
         kv = _decode(pb.KeyValue, value)
+        key = kv.key
+        create = kv.create_revision
+        version = kv.version
         deleted = len(place) > _REVISION.size
-        sound = deleted or (0 < kv.create_revision <= kv.mod_revision == revision and 0 < kv.version < REVISION_MAX)
-        if not sound or not kv.key or (revision, sub) <= previous:
+        sound = deleted or (0 < create <= kv.mod_revision == revision and 0 < version < REVISION_MAX)
+        if not sound or not key or position <= previous:
             raise Corrupt(f'the row of revision {revision} is malformed')
         if len(value) > COMMAND_BYTES_MAX:
-            raise Corrupt(f'{kv.key[:100]!r} has {len(value)} bytes, and the limit is {COMMAND_BYTES_MAX}')
-        previous = revision, sub
-        fields = (b'', 0, revision, 0, 0) if deleted else (kv.value, kv.create_revision, revision, kv.version, kv.lease)
-        yield Version(sub, KeyValue(kv.key, *fields))
+            raise Corrupt(f'{key[:100]!r} has {len(value)} bytes, and the limit is {COMMAND_BYTES_MAX}')
+        previous = position
+        yield sub, (key, b'', 0, revision, 0, 0) if deleted else (key, kv.value, create, revision, version, kv.lease)
 
 
 def _lease(data: bytes) -> tuple[int, int, int]:

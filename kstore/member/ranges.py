@@ -11,8 +11,12 @@ from kstore.member.access import Access
 from kstore.member.connection import Connection
 from kstore.member.sharing import ReadTurns
 from kstore.model import RangeQuery
+from kstore.mvcc.reading import AnswerLimits
 from kstore.mvcc.store import Store, is_one
 from kstore.wire import failure, success
+
+ANSWER = AnswerLimits(counts_values=False)
+"""The limits of one answer. A range of keys only reads no value."""
 
 
 class RangeReads:
@@ -44,7 +48,7 @@ class RangeReads:
     def _result(self, connection: Connection, query: RangeQuery) -> Steps[bytes]:
         try:
             self._access.check(connection)  # after the barrier, because this member may not have known of auth
-            found = yield from self._store.reading(query)
+            found = yield from self._store.reading(query, ANSWER)
         except StoreError as e:
             return failure(e)
         return success(found.encode())

@@ -4,40 +4,48 @@ As a list they would be a million objects. The garbage collector would walk them
 in one piece of about 100 ms for which no other work runs.
 """
 
-import struct
 from array import array
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterator, Sequence
+from itertools import accumulate, chain
+from operator import attrgetter
 from typing import overload
 
 from kstore.mvcc.store import Change
 
-_HEAD = struct.Struct('=qIII')
-"""The revision and the position of a change, and the lengths of its key and its record, which follow."""
+_PARTS = attrgetter('key', 'record')
 
 
 class PackedChanges(Sequence[Change]):
-    """A list of changes that keeps the first `plain` as objects, and packs all further ones into one buffer."""
+    """A list of changes that keeps the first `plain` as objects, and packs all further ones into a few buffers."""
 
     def __init__(self, plain: int) -> None:
         self._plain_max = plain
         self._plain: list[Change] = []
+        self._revisions = array('q')
+        self._subs = array('I')
         self._buffer = bytearray()
-        self._starts = array('Q')
+        """The key and the record of each packed change."""
+        self._bounds = array('Q', [0])
+        """Where each of those begins in the buffer, and where the last one ends."""
 
     def append(self, change: Change) -> None:
-        if len(self._plain) < self._plain_max:
-            self._plain.append(change)
-            return
-        self._starts.append(len(self._buffer))
-        head = _HEAD.pack(change.revision, change.sub, len(change.key), len(change.record))
-        self._buffer += head + change.key + change.record
+        self.extend([change])
 
-    def extend(self, changes: Iterable[Change]) -> None:
-        for change in changes:
-            self.append(change)
+    def extend(self, changes: Sequence[Change]) -> None:
+        room = self._plain_max - len(self._plain)
+        self._plain += changes[:room]
+        if rest := changes[room:]:
+            self._revisions.extend([change.revision for change in rest])
+            self._subs.extend([change.sub for change in rest])
+            parts = list(chain.from_iterable(map(_PARTS, rest)))
+            self._bounds.extend(accumulate(map(len, parts), initial=self._bounds.pop()))
+            self._buffer += b''.join(parts)
 
     def __len__(self) -> int:
-        return len(self._plain) + len(self._starts)
+        return len(self._plain) + len(self._subs)
+
+    def __iter__(self) -> Iterator[Change]:
+        return chain(self._plain, map(self._unpacked, range(len(self._subs))))
 
     @overload
     def __getitem__(self, index: int) -> Change: ...
@@ -51,11 +59,12 @@ class PackedChanges(Sequence[Change]):
             return [self[one] for one in position]
         if position < len(self._plain):
             return self._plain[position]
-        start = self._starts[position - len(self._plain)]
-        revision, sub, key_size, record_size = _HEAD.unpack_from(self._buffer, start)
-        start += _HEAD.size
-        both = bytes(self._buffer[start : start + key_size + record_size])
-        return Change(revision, both[:key_size], both[key_size:], sub)
+        return self._unpacked(position - len(self._plain))
+
+    def _unpacked(self, at: int) -> Change:
+        start, middle, end = self._bounds[2 * at : 2 * at + 3]
+        both = bytes(self._buffer[start:end])
+        return Change(self._revisions[at], both[: middle - start], both[middle - start :], self._subs[at])
 
 
 Changes = list[Change] | PackedChanges

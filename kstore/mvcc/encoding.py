@@ -39,9 +39,9 @@ class Encoding:
     def event(self, store: Store, change: Change, flags: int) -> bytes:
         return encode_event(store, change, flags)
 
-    def past_event(self, store: Store, change: Change, flags: int) -> bytes:
-        """Encode an event that is read from history."""
-        return self.event(store, change, flags)
+    def past_events(self, store: Store, changes: Iterable[Change], flags: int) -> list[bytes]:
+        """Encode events that are read from history."""
+        return [self.event(store, change, flags) for change in changes]
 
     def batch(self, feed: int, events: list[bytes], revision: int) -> Any:
         """Build the frames that carry a feed's encoded events up to `revision` to its listeners."""
@@ -71,6 +71,9 @@ class Scope(NamedTuple):
 
     def wants(self, change: Change) -> bool:
         return not self.flags & (_NO_PUT if change.is_put else _NO_DELETE)
+
+    def wanted(self, changes: Iterable[Change]) -> Iterable[Change]:
+        return filter(self.wants, changes) if self.flags & (_NO_PUT | _NO_DELETE) else changes
 
 
 def encode_event(store: Store, change: Change, flags: int) -> bytes:

@@ -6,15 +6,16 @@ The state machine uses this too, so a result must be the same, byte for byte, in
 
 import heapq
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from itertools import batched
 from operator import itemgetter
 from typing import NamedTuple
 
 from kcore.steps import ROW_BYTES, Steps
 from kstore.model import KeyValue, RangeFlag, RangeQuery, SortOrder, SortTarget
 from kstore.mvcc import select
-from kstore.mvcc.records import VersionPlace, pack_array
-from kstore.mvcc.walk import Moment, RangeScan, Row, Versions, cost_of
+from kstore.mvcc.records import PLACE, Fields, VersionPlace, array_head
+from kstore.mvcc.walk import BATCH_ROWS, PIECE_BYTES, Moment, RangeScan, Row, Versions, cost_of, leading
 from kstore.wire import pack, unpack
 
 RANGE_BYTES_MAX = 4 * 1024 * 1024
@@ -32,8 +33,8 @@ COUNT_ONLY = int(RangeFlag.COUNT_ONLY)
 KEYS_ONLY = int(RangeFlag.KEYS_ONLY)
 UNLIMITED = 1 << 62
 
-_Ranked = tuple[bytes, bytes]
-"""A row's sort key and its packed `VersionPlace`."""
+_Ranked = tuple[bytes, Row]
+"""A row after its sort key."""
 _MEASURE = itemgetter(0)
 
 
@@ -47,7 +48,29 @@ class AnswerLimits(NamedTuple):
 
 
 FRAME = AnswerLimits()
-"""The limits of an answer in the native protocol, and of the result of a transaction."""
+"""The limits of a range in the result of a transaction."""
+
+
+def keys_only(rows: Sequence[Row]) -> Iterator[Fields]:
+    """The key-values of rows, with empty values. A place has all other fields."""
+    for key, place in rows:
+        create, mod, _, version, lease = PLACE.unpack(place)
+        yield key, b'', create, mod, version, lease
+
+
+class Listing:
+    """Encodes the key-values of an answer in the native protocol, each by itself. etcd's API has a subclass."""
+
+    def with_values(self, kvs: list[bytes]) -> list[bytes]:
+        """Encode packed key-values."""
+        return kvs
+
+    def without_values(self, rows: Sequence[Row]) -> list[bytes]:
+        """Encode rows with empty values."""
+        return list(map(pack, keys_only(rows)))
+
+
+PACKED = Listing()
 
 
 class RangeResult(NamedTuple):
@@ -55,25 +78,33 @@ class RangeResult(NamedTuple):
     total: int
     more: bool
     kvs: list[bytes]
-    """Packed key-values."""
+    """The key-values, as the `Listing` has encoded them."""
     cut: bool
     """Whether the answer's size limits, rather than the query's `limit`, ended the list."""
 
     def encode(self) -> bytes:
-        head = pack(self.revision) + pack(self.total) + pack(self.more)
-        return b'\x95' + head + pack_array(self.kvs) + pack(self.cut)
+        head = b'\x95', pack(self.revision), pack(self.total), pack(self.more), array_head(len(self.kvs))
+        return b''.join([*head, *self.kvs, pack(self.cut)])
 
 
 class RangeRead:
     """The execution of one range query, whose revision and sort options are known to be valid."""
 
     def __init__(
-        self, store: Versions, query: RangeQuery, moment: Moment, limits: AnswerLimits, *, writing: bool = False
+        self,
+        store: Versions,
+        query: RangeQuery,
+        moment: Moment,
+        limits: AnswerLimits,
+        *,
+        listing: Listing,
+        writing: bool = False,
     ) -> None:
         """Prepare the read. `writing` means that an unfinished transaction has written at the next revision."""
         self._store = store
         self._query = query
         self._limits = limits
+        self._listing = listing
         self._revision = store.revision
         self._walk = RangeScan(store, query.key, query.end, moment, writing=writing)
         is_paged = not (writing or moment.writes or select.is_special(query))
@@ -83,6 +114,8 @@ class RangeRead:
         self._most = 0 if query.flags & COUNT_ONLY else min(self._limit, limits.keys)
         self._descending = query.sort_order == SortOrder.DESCEND
         self._kvs: list[bytes] = []
+        self._listed = 0
+        self._last_key = b''
         self._size = 0
         self._total = 0
         self._matches = 0
@@ -93,10 +126,10 @@ class RangeRead:
             yield from self._list_sorted()
         else:
             yield from self._list_by_key()
-        listed = len(self._kvs)
+        listed = self._listed
         more = bool(self._most) and self._matches > listed
         if more and self._paged_at:
-            self._remember(select.key_of(self._kvs[-1]) + b'\0', self._total - listed)
+            self._remember(self._last_key + b'\0', self._total - listed)
         return RangeResult(self._revision, self._total, more, self._kvs, more and listed < self._limit)
 
     def _remember(self, next_key: bytes, rest: int) -> None:
@@ -120,27 +153,32 @@ class RangeRead:
 
     @property
     def _is_full(self) -> bool:
-        return len(self._kvs) >= self._most or self._size >= self._limits.bytes
+        return self._listed >= self._most or self._size >= self._limits.bytes
 
-    def _list(self, place: bytes) -> int:
-        """Add a row to the answer, and return the cost."""
-        kv = self._walk.key_value(place)
-        listed = select.without_value(kv) if self._query.flags & KEYS_ONLY else kv
-        self._kvs.append(listed)
-        self._size += len(kv if self._limits.counts_values else listed)
-        return cost_of(kv)
+    def _list(self, rows: Sequence[Row]) -> Steps[None]:
+        """Add rows to the answer, until it is full."""
+        keys_only = self._query.flags & KEYS_ONLY
+        reads_values = self._limits.counts_values or not keys_only
+        while rows and not self._is_full:
+            rows = rows[: self._most - self._listed]
+            room = min(self._limits.bytes - self._size, PIECE_BYTES)
+            read, size = leading(self._walk.key_values(rows) if reads_values else map(b''.join, rows), room)
+            count = len(read)
+            self._kvs += self._listing.without_values(rows[:count]) if keys_only else self._listing.with_values(read)
+            self._listed += count
+            self._last_key = rows[count - 1][0]
+            self._size += size
+            rows = rows[count:]
+            yield 2 * count + size // ROW_BYTES
 
     def _list_by_key(self) -> Steps[None]:
         known = self._store.remaining.get((self._query.key, self._query.end, self._paged_at))
         while not self._walk.is_done:
-            for _, place in (yield from self._matching()):
-                if self._is_full:
-                    break
-                yield self._list(place)
+            yield from self._list((yield from self._matching()))
             if known is not None and self._is_full:
                 self._total = self._matches = known
                 return
-            if self._is_full and self._matches > len(self._kvs):
+            if self._is_full and self._matches > self._listed:
                 self._total += yield from self._walk.count()
 
     def _list_sorted(self) -> Steps[None]:
@@ -158,28 +196,29 @@ class RangeRead:
                     best, size = yield from self._best(runs)
                     runs = [best]
                     count = len(best)
-        for _, place in self._merged(runs):
+        for ranked in batched(self._merged(runs), BATCH_ROWS, strict=False):
+            yield len(ranked)
+            yield from self._list([row for _, row in ranked])
             if self._is_full:
                 break
-            yield 1 + self._list(place)
 
     def _sorted_run(self, rows: deque[Row]) -> Steps[tuple[list[_Ranked], int]]:
         """Take the first rows and sort them. Returns them with the bytes of values that they hold."""
         run = []
         size = 0
         while rows and size < RUN_BYTES_MAX:
-            key, place = rows.popleft()
-            measure = yield from self._measure(key, place)
-            run.append((measure, place))
+            row = rows.popleft()
+            measure = yield from self._measure(row)
+            run.append((measure, row))
             size += self._value_bytes(measure)
         run.sort(key=_MEASURE, reverse=self._descending)
         return run, size
 
-    def _measure(self, key: bytes, place: bytes) -> Steps[bytes]:
+    def _measure(self, row: Row) -> Steps[bytes]:
         if self._query.sort_target != SortTarget.VALUE:
             yield 1
-            return select.measure(self._query.sort_target, key, place)
-        kv = self._walk.key_value(place)
+            return select.measure(self._query.sort_target, *row)
+        kv = self._walk.key_value(row)
         yield 1 + cost_of(kv)
         return KeyValue(*unpack(kv)).value
 

@@ -13,6 +13,9 @@ HEAD = 13
 """The bytes before the key-value in a log record: the log key of the version before, then 1 for a put, else 0."""
 _SHORT = [bytes([0x90 | n]) for n in range(16)]  # the heads of short arrays
 
+type Fields = tuple[bytes, bytes, int, int, int, int]
+"""The fields of a `kstore.model.KeyValue`. A named tuple takes too long to make for each row of a store."""
+
 
 class VersionPlace(NamedTuple):
     """The position of a version, with all its fields but the key and the value."""
@@ -39,4 +42,4 @@ def array_head(count: int) -> bytes:
 
 def pack_array(items: list[bytes]) -> bytes:
     """A msgpack array of packed items."""
-    return array_head(len(items)) + b''.join(items)
+    return b''.join([array_head(len(items)), *items])

@@ -2,12 +2,13 @@
 
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from itertools import batched, pairwise
 from operator import attrgetter
 
 from kcore.steps import Steps
 from kstore.model import NO_END
 from kstore.mvcc.store import Change
+from kstore.mvcc.walk import BATCH_ROWS
 
 _KEY = attrgetter('key')
 
@@ -25,10 +26,9 @@ class Runs:
     @staticmethod
     def of(changes: Sequence[Change]) -> Steps[Runs]:
         bounds = [0]
-        for at, (before, change) in enumerate(pairwise(changes), 1):
-            if change.key <= before.key or change.revision != before.revision:
-                bounds.append(at)
-            yield 1
+        for pairs in batched(enumerate(pairwise(changes), 1), BATCH_ROWS, strict=False):
+            bounds += [at for at, (one, other) in pairs if other.key <= one.key or other.revision != one.revision]
+            yield len(pairs)
         return Runs(changes, [*bounds, len(changes)])
 
     def within(self, key: bytes, end: bytes | None) -> Iterator[Iterator[Change]]:

@@ -3,7 +3,6 @@
 from kstore.errors import BadRequest
 from kstore.model import RangeQuery, SortOrder, SortTarget
 from kstore.mvcc.records import VersionPlace
-from kstore.wire import pack, unpack
 
 _FIELDS: dict[int, slice] = {
     SortTarget.CREATE: slice(0, 8),
@@ -14,20 +13,13 @@ _FIELDS: dict[int, slice] = {
 _TARGETS = frozenset(SortTarget)
 
 
-def key_of(kv: bytes) -> bytes:
-    """The key of a packed key-value, without unpacking the rest."""
-    kind = kv[1]  # after the array's head byte: bin8, bin16 or bin32
+def key_of(record: bytes, at: int = 0) -> bytes:
+    """The key of the packed key-value that begins at `at`, without unpacking the rest."""
+    kind = record[at + 1]  # after the array's head byte: bin8, bin16 or bin32
     if kind == 0xC4:
-        return kv[3 : 3 + kv[2]]
-    if kind == 0xC5:
-        return kv[4 : 4 + int.from_bytes(kv[2:4], 'big')]
-    return kv[6 : 6 + int.from_bytes(kv[2:6], 'big')]
-
-
-def without_value(kv: bytes) -> bytes:
-    raw = unpack(kv)
-    raw[1] = b''
-    return pack(raw)
+        return record[at + 3 : at + 3 + record[at + 2]]
+    start = at + (4 if kind == 0xC5 else 6)
+    return record[start : start + int.from_bytes(record[at + 2 : start], 'big')]
 
 
 def is_special(query: RangeQuery) -> bool:

@@ -11,21 +11,21 @@ Semantics: etcd's, see api/etcdserverpb/rpc.proto and server/storage/mvcc there.
 
 import contextlib
 import copy
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from itertools import islice
+from itertools import chain, islice
 from struct import Struct
 
 from kcore.steps import Steps, at_once
-from kstore.engine.layers import Records, Table, Tables
+from kstore.engine.layers import Batch, Records, Table, Tables
 from kstore.errors import Compacted, FutureRevision, Stopped
-from kstore.model import NO_END, KeyValue, RangeQuery, prefix_end
+from kstore.model import NO_END, RangeQuery, prefix_end
 from kstore.mvcc import select
 from kstore.mvcc.lease import Lease, LeaseTable
-from kstore.mvcc.reading import COUNT_ONLY, FRAME, KEYS_ONLY, AnswerLimits, RangeRead, RangeResult
-from kstore.mvcc.records import HEAD, LOG_KEY, NOWHERE, PLACE, VersionPlace
-from kstore.mvcc.walk import BATCH_ROWS, Moment, RangeScan
-from kstore.wire import pack, unpack
+from kstore.mvcc.reading import COUNT_ONLY, FRAME, KEYS_ONLY, PACKED, AnswerLimits, Listing, RangeRead, RangeResult
+from kstore.mvcc.records import HEAD, LOG_KEY, NOWHERE, PLACE, Fields, VersionPlace
+from kstore.mvcc.walk import BATCH_ROWS, Moment, RangeScan, Row
+from kstore.wire import pack
 
 COMPACT_STEP_RECORDS = 512
 """The most log records that one step of a compaction examines."""
@@ -59,11 +59,6 @@ class Change:
     def key_value(self) -> bytes:
         """The packed key-value. That of a deletion has only the key and the revision."""
         return self.record[HEAD:]
-
-
-def version_of(log_key: bytes, record: bytes) -> tuple[int, KeyValue]:
-    """The sub-revision and the key-value of a row of `Table.LOG`."""
-    return LOG_KEY.unpack(log_key)[1], KeyValue(*unpack(record[HEAD:]))
 
 
 def leases_in(rows: Records) -> Iterator[tuple[int, int, int]]:
@@ -180,51 +175,56 @@ class Store:
         with self.holding(revision):
             yield RangeScan(self, key, end, Moment(revision))
 
-    def reading(self, query: RangeQuery, limits: AnswerLimits = FRAME, *, written: bool = False) -> Steps[RangeResult]:
+    def reading(
+        self, query: RangeQuery, limits: AnswerLimits = FRAME, *, listing: Listing = PACKED, written: bool = False
+    ) -> Steps[RangeResult]:
         """Read a range of keys in steps. Raises what `check_revision` raises; BadRequest for an unknown sort.
 
         written: from within a transaction that has already written something, at the revision after the present one.
         """
         if is_one(query):
-            return self.read_one(query)
+            return self.read_one(query, listing)
         self.check_revision(query.revision)
         select.check_sort(query)
         revision = query.revision if query.revision > 0 else self.revision + written
         with self.holding(revision):
-            return (yield from RangeRead(self, query, Moment(revision), limits, writing=written).result())
+            read = RangeRead(self, query, Moment(revision), limits, listing=listing, writing=written)
+            return (yield from read.result())
 
     def range(self, query: RangeQuery) -> RangeResult:
         """Read a range of keys at once, without the pauses of `reading`."""
         return at_once(self.reading(query))
 
-    def read_one(self, query: RangeQuery) -> RangeResult:
+    def read_one(self, query: RangeQuery, listing: Listing = PACKED) -> RangeResult:
         """Answer a query for which `is_one` holds. Raises Stopped."""
         self.check_whole()
-        kv = self.current(query.key)
-        if kv is None:
+        place = self.engine.get(_KEYS, query.key)
+        if place is None:
             return RangeResult(self.revision, 0, False, [], False)
         if query.flags & COUNT_ONLY:
             return RangeResult(self.revision, 1, False, [], False)
-        listed = select.without_value(kv) if query.flags & KEYS_ONLY else kv
-        return RangeResult(self.revision, 1, False, [listed], False)
+        if query.flags & KEYS_ONLY:
+            return RangeResult(self.revision, 1, False, listing.without_values([(query.key, place)]), False)
+        return RangeResult(self.revision, 1, False, listing.with_values([self.record(place[8:20])[HEAD:]]), False)
 
     def keys(self, key: bytes, end: bytes | None) -> list[bytes]:
         """Existing keys of a range, ascending."""
-        return [found for found in self.visit(key, end) if found is not None]
+        return [found for batch in self.visit(key, end) for found, place in batch if place is not None]
 
-    def visit(self, key: bytes, end: bytes | None) -> Iterator[bytes | None]:
-        """The keys of a range, ascending, and None for each deleted one that is passed. Raises Stopped.
+    def visit(self, key: bytes, end: bytes | None) -> Iterator[list[tuple[bytes, bytes | None]]]:
+        """The keys of a range in ascending batches, each with its packed place; None if deleted. Raises Stopped.
 
         The reader may write and pause. A key that comes or goes meanwhile may be among them or not.
         """
         if end is None:
-            return iter([None if self.engine.get(_KEYS, key) is None else key])
-        return self._names(_KEYS, key, end)
+            return iter([[(key, self.engine.get(_KEYS, key))]])
+        return self._batches(_KEYS, key, end)
 
     def leased(self, lease_id: int) -> Iterator[bytes | None]:
         """The keys attached to a lease, ascending, with None for each deleted row that the scan passes."""
         prefix = _LEASE.pack(lease_id)
-        return (name and name[len(prefix) :] for name in self._names(Table.LEASED, prefix, prefix_end(prefix)))
+        rows = chain.from_iterable(self._batches(Table.LEASED, prefix, prefix_end(prefix)))
+        return (None if row is None else name[len(prefix) :] for name, row in rows)
 
     def first_leased(self, lease_id: int, start: bytes) -> bytes | None:
         """The lowest key from `start` on that is attached to a lease."""
@@ -233,11 +233,11 @@ class Store:
         rows = self.engine.scan(Table.LEASED, prefix + start, None if end == NO_END else end)
         return next((name[len(prefix) :] for name, _ in rows), None)
 
-    def _names(self, table: Table, start: bytes, end: bytes) -> Iterator[bytes | None]:
+    def _batches(self, table: Table, start: bytes, end: bytes) -> Iterator[list[tuple[bytes, bytes | None]]]:
         while True:
             self.check_whole()
             rows = list(islice(self.engine.visit(table, start, None if end == NO_END else end), BATCH_ROWS))
-            yield from [None if row is None else name for name, row in rows]
+            yield rows
             if len(rows) < BATCH_ROWS:
                 return
             start = rows[-1][0] + b'\0'
@@ -263,7 +263,7 @@ class Store:
         """
         for log_key, record in self.engine.scan(Table.LOG, LOG_KEY.pack(start, sub), LOG_KEY.pack(end, 0)):
             revision, position = LOG_KEY.unpack(log_key)
-            yield Change(revision, select.key_of(record[HEAD:]), record, position)
+            yield Change(revision, select.key_of(record, HEAD), record, position)
 
     def versions(self, key: bytes, start: int) -> Iterator[Change]:
         """The changes of one key from revision `start` on, newest first. Use it up before the next write or `await`."""
@@ -309,43 +309,56 @@ class Store:
             before = raw[8:20]
             if old_lease and old_lease != lease:
                 self._detach(key, old_lease)
-        if lease and self.leases.attach(key, lease):
-            engine.put(Table.LEASED, _LEASE.pack(lease) + key, b'')
+        if lease:
+            self._attach(key, lease)
         record = before + b'\x01' + pack((key, value, create, revision, version, lease))
         place = PLACE.pack(create, revision, sub, version, lease)
         engine.put(_KEYS, key, place)
         engine.put(_LOG, place[8:20], record)
         return Change(revision, key, record, sub)
 
-    def delete(self, key: bytes, revision: int, sub: int) -> Change:
-        """Write a tombstone at `revision` for a key that exists."""
-        engine = self.engine
-        raw = engine.get(_KEYS, key)
-        assert raw is not None, 'the caller has found the key'
-        lease = PLACE.unpack(raw)[4]
-        if lease:
-            self._detach(key, lease)
-        record = raw[8:20] + b'\x00' + pack((key, b'', 0, revision, 0, 0))
-        place = PLACE.pack(0, revision, sub, 0, 0)
-        engine.delete(_KEYS, key)
-        engine.put(_DEAD, key, place)
-        engine.put(_LOG, place[8:20], record)
-        return Change(revision, key, record, sub)
+    def delete(self, rows: Iterable[Row], revision: int, first_sub: int) -> list[Change]:
+        """Write tombstones at `revision` for rows of `Table.KEYS`, which come by ascending key."""
+        changes = []
+        dead: Batch = {}
+        log: Batch = {}
+        for sub, (key, raw) in enumerate(rows, first_sub):
+            lease = PLACE.unpack(raw)[4]
+            if lease:
+                self._detach(key, lease)
+            dead[key] = place = PLACE.pack(0, revision, sub, 0, 0)
+            log[place[8:20]] = record = raw[8:20] + b'\x00' + pack((key, b'', 0, revision, 0, 0))
+            changes.append(Change(revision, key, record, sub))
+        self.engine.update(_KEYS, dict.fromkeys(dead))
+        self.engine.update(_DEAD, dead)
+        self.engine.update(_LOG, log)
+        return changes
+
+    def _attach(self, key: bytes, lease: int) -> None:
+        if self.leases.attach(key, lease):
+            self.engine.put(Table.LEASED, _LEASE.pack(lease) + key, b'')
 
     def _detach(self, key: bytes, lease: int) -> None:
         self.leases.detach(key, lease)
         self.engine.delete(Table.LEASED, _LEASE.pack(lease) + key)
 
-    def adopt(self, kv: KeyValue, sub: int) -> None:
+    def adopt(self, kv: Fields, sub: int) -> None:
         """Write a version of another store, whose earlier ones may be compacted. Version 0 is a deletion."""
-        change = self.put(kv.key, b'', kv.lease, kv.mod_revision, sub)
-        place = PLACE.pack(kv.create_revision, kv.mod_revision, sub, kv.version, kv.lease)
-        self.engine.put(_LOG, place[8:20], change.record[:12] + bytes([kv.version > 0]) + pack(kv))
-        if kv.version:
-            self.engine.put(_KEYS, kv.key, place)
-        else:
-            self.engine.delete(_KEYS, kv.key)
-            self.engine.put(_DEAD, kv.key, place)
+        key, _, create, mod, version, lease = kv
+        engine = self.engine
+        live = engine.get(_KEYS, key)
+        before = live or engine.get(_DEAD, key)
+        old_lease = 0 if live is None else PLACE.unpack(live)[4]
+        if old_lease and old_lease != lease:
+            self._detach(key, old_lease)
+        if lease:
+            self._attach(key, lease)
+        if before is not None and (live is None) == bool(version):  # the key changes its table
+            engine.delete(_DEAD if live is None else _KEYS, key)
+        place = PLACE.pack(create, mod, sub, version, lease)
+        engine.put(_KEYS if version else _DEAD, key, place)
+        head = (NOWHERE if before is None else before[8:20]) + (b'\x01' if version else b'\x00')
+        engine.put(_LOG, place[8:20], head + pack(kv))
 
     def save_lease(self, lease: Lease) -> None:
         self.engine.put(Table.LEASES, _LEASE.pack(lease.id), _U64.pack(lease.ttl_s) + _U64.pack(lease.remaining_s))
@@ -398,7 +411,7 @@ class Store:
                 doomed.append((Table.LOG, record[:12]))
             if not record[12] and revision < target:  # a watch may still start at `target` itself
                 doomed.append((Table.LOG, log_key))
-                key = select.key_of(record[HEAD:])
+                key = select.key_of(record, HEAD)
                 dead = self.engine.get(Table.DEAD, key)
                 if dead is not None and dead[8:20] == log_key:
                     doomed.append((Table.DEAD, key))

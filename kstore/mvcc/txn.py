@@ -9,6 +9,7 @@ Source: etcd 3.5, server/etcdserver/apply.go.
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from itertools import batched
 from typing import Any
 
 from kcore.steps import Steps, at_once
@@ -29,9 +30,9 @@ from kstore.mvcc.operations import (
     check_put_arguments,
 )
 from kstore.mvcc.reading import RangeResult
-from kstore.mvcc.records import VersionPlace, array_head, pack_array
+from kstore.mvcc.records import HEAD, VersionPlace, array_head, pack_array
 from kstore.mvcc.store import Change, Store
-from kstore.mvcc.walk import Moment, RangeScan, cost_of
+from kstore.mvcc.walk import BATCH_ROWS, Moment, RangeScan, Row, cost_of
 from kstore.wire import LEVEL, pack, unpack
 
 DELETE_ROWS = 5
@@ -99,15 +100,15 @@ def holds_at(store: Store, compare: Compare, revision: int) -> Steps[bool]:
     walk = RangeScan(store, compare.key, compare.end, Moment(revision))
     is_empty = True
     while not walk.is_done:
-        for _, place in (yield from walk.batch()):
+        for row in (yield from walk.batch()):
             is_empty = False
             if compare.target == _VALUE:
-                kv = walk.key_value(place)
+                kv = walk.key_value(row)
                 yield cost_of(kv)
                 satisfies = _RELATION[compare.relation](unpack(kv)[1], compare.operand)
             else:
                 yield 1
-                satisfies = _holds_for(compare, VersionPlace.of(place))
+                satisfies = _holds_for(compare, VersionPlace.of(row[1]))
             if not satisfies:
                 return False
     return not is_empty or _holds_for_none(compare)
@@ -222,10 +223,10 @@ def delete(op: Delete, store: Store, changes: Changes) -> Steps[bytes]:
 def delete_leased(store: Store, lease_id: int, changes: Changes) -> Steps[None]:
     """Delete the keys of a lease at the next revision, if it has any."""
     first = len(changes)
-    for key in store.leased(lease_id):
-        if key is not None:
-            changes.append(store.delete(key, store.revision + 1, len(changes) - first))
-        yield DELETE_ROWS
+    for keys in batched(store.leased(lease_id), BATCH_ROWS, strict=False):
+        rows = [(key, store.engine.get(Table.KEYS, key)) for key in keys if key is not None]
+        changes.extend(store.delete(_present(rows), store.revision + 1, len(changes) - first))
+        yield DELETE_ROWS * len(keys)
     if len(changes) > first:
         store.revision += 1
 
@@ -301,14 +302,19 @@ def _put(store: Store, op: Put, revision: int, changes: Changes, first: int) -> 
 def _delete(store: Store, op: Delete, revision: int, changes: Changes, first: int) -> Steps[bytes]:
     previous = bytearray()
     deleted = 0
-    for key in store.visit(op.key, op.end):
-        if key is not None:
-            if op.flags & PREV_KV:
-                kv = store.current(key) or _NIL
+    for visited in store.visit(op.key, op.end):
+        rows = _present(visited)
+        if op.flags & PREV_KV:
+            for _, place in rows:
+                kv = store.record(place[8:20])[HEAD:]
                 previous += kv
                 yield cost_of(kv)
-            changes.append(store.delete(key, revision, len(changes) - first))
-            deleted += 1
-        yield DELETE_ROWS
+        changes.extend(store.delete(rows, revision, len(changes) - first))
+        deleted += len(rows)
+        yield DELETE_ROWS * len(visited)
     head = b'\x93' + pack(store.revision + (len(changes) > first)) + pack(deleted)
     return head + array_head(deleted if previous else 0) + previous
+
+
+def _present(rows: list[tuple[bytes, bytes | None]]) -> list[Row]:
+    return [(key, place) for key, place in rows if place is not None]

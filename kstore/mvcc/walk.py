@@ -1,7 +1,7 @@
 """Goes through the keys of a range as they were at one moment, a batch at a time, while the store goes on writing."""
 
 import heapq
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from operator import itemgetter
 from typing import NamedTuple, Protocol
@@ -14,6 +14,8 @@ from kstore.wire import unpack
 
 BATCH_ROWS = 256
 """The rows that one scan takes from the tables."""
+PIECE_BYTES = 256 * 1024
+"""The bytes of key-values that are read without a pause."""
 NEWS_ROWS_MAX = 4_096
 """The most work for reading what was written during a pause of a count. With more, the count reads each key."""
 _NO_VERSION = bytes(8)
@@ -31,14 +33,17 @@ class Versions(Protocol):
 
     def check_retained(self, revision: int) -> None: ...
 
-    def record(self, log_key: bytes) -> bytes: ...
-
 
 class Moment(NamedTuple):
     """The state after a revision, and after the first `writes` of the transaction that makes the next one."""
 
     revision: int
     writes: int = 0
+
+    @property
+    def unseen(self) -> bytes:
+        """The first log key that is too new."""
+        return LOG_KEY.pack(self.revision + 1, self.writes)
 
 
 class RangeScan:
@@ -53,9 +58,7 @@ class RangeScan:
         self._end = key + b'\0' if end is None else end
         self._moment = moment
         self._writing = writing
-        self._unseen = LOG_KEY.pack(moment.revision + 1, moment.writes)
-        """The first log key that is too new."""
-        self._news_from = self._unseen
+        self._news_from = moment.unseen
         """The log key from which `_created` lacks the writes."""
         self._created: dict[bytes, int] = {}
         """For each key, how much more often it was created than deleted since the moment."""
@@ -72,9 +75,10 @@ class RangeScan:
             while rows[-1][0] == self._start:  # both tables may name a key
                 rows.pop()
         found = []
+        unseen = self._moment.unseen
         for key, place in rows:
-            if place is not None and place[8:20] >= self._unseen:
-                place = yield from self._earlier(place[8:20])  # noqa: PLW2901
+            if place is not None and place[8:20] >= unseen:
+                place = yield from _earlier(self._store, place[8:20], self._moment)  # noqa: PLW2901
             if place is not None and place[20:28] != _NO_VERSION:
                 found.append((key, place))
         yield cost
@@ -115,19 +119,31 @@ class RangeScan:
                 break
         return cost
 
-    def key_value(self, place: bytes) -> bytes:
-        """The packed key-value of a row. Raises Stopped."""
+    def key_values(self, rows: Iterable[Row]) -> Iterator[bytes]:
+        """The packed key-values of rows, each read when it is asked for. Drop it before a pause. Raises Stopped."""
         self._store.check_retained(self._moment.revision)
-        return self._store.record(place[8:20])[HEAD:]
+        get = self._store.engine.get
+        log = Table.LOG
+        for _, place in rows:
+            record = get(log, place[8:20])
+            assert record is not None, 'a live version is always in the log'
+            yield record[HEAD:]
+
+    def key_value(self, row: Row) -> bytes:
+        """The packed key-value of a row. Raises Stopped."""
+        (kv,) = self.key_values([row])
+        return kv
 
     def each(self, take: Callable[[bytes], bool]) -> Steps[None]:
         """Pass each packed key-value to `take`, until that returns False. Raises Stopped."""
         while not self.is_done:
-            for _, place in (yield from self.batch()):
-                kv = self.key_value(place)
-                if not take(kv):
+            rows = yield from self.batch()
+            while rows:
+                kvs, size = leading(self.key_values(rows), PIECE_BYTES)
+                if not all(map(take, kvs)):
                     return
-                yield cost_of(kv)
+                del rows[: len(kvs)]
+                yield 2 * len(kvs) + size // ROW_BYTES
 
     def _scan(self) -> Iterator[tuple[bytes, bytes | None]]:
         engine = self._store.engine
@@ -137,19 +153,42 @@ class RangeScan:
             return live
         return heapq.merge(live, engine.visit(Table.DEAD, self._start, end), key=itemgetter(0))
 
-    def _earlier(self, log_key: bytes) -> Steps[bytes | None]:
-        """Follow a key's versions back to the moment. Returns the place of that version; None if there was none."""
-        while log_key != NOWHERE:
-            self._store.check_retained(self._moment.revision)
-            record = self._store.engine.get(Table.LOG, log_key)
-            if record is None:
-                break
-            yield cost_of(record)
-            if log_key < self._unseen:
-                kv = KeyValue(*unpack(record[HEAD:]))
-                return PLACE.pack(kv.create_revision, *LOG_KEY.unpack(log_key), kv.version, kv.lease)
-            log_key = record[:12]
-        return None
+
+def place_at(store: Versions, key: bytes, moment: Moment) -> Steps[bytes | None]:
+    """The packed place of a key's version at a held moment; None if the key did not exist. Raises Stopped."""
+    store.check_retained(moment.revision)
+    place = store.engine.get(Table.KEYS, key) or store.engine.get(Table.DEAD, key)
+    if place is not None and place[8:20] >= moment.unseen:
+        place = yield from _earlier(store, place[8:20], moment)
+    return None if place is None or place[20:28] == _NO_VERSION else place
+
+
+def _earlier(store: Versions, log_key: bytes, moment: Moment) -> Steps[bytes | None]:
+    """Follow a key's versions back to the moment. Returns the place of that version; None if there was none."""
+    unseen = moment.unseen
+    while log_key != NOWHERE:
+        store.check_retained(moment.revision)
+        record = store.engine.get(Table.LOG, log_key)
+        if record is None:
+            break
+        yield cost_of(record)
+        if log_key < unseen:
+            kv = KeyValue(*unpack(record[HEAD:]))
+            return PLACE.pack(kv.create_revision, *LOG_KEY.unpack(log_key), kv.version, kv.lease)
+        log_key = record[:12]
+    return None
+
+
+def leading(items: Iterable[bytes], room: int) -> tuple[list[bytes], int]:
+    """The first items, up to the one that fills the room, and their size."""
+    taken = []
+    size = 0
+    for item in items:
+        taken.append(item)
+        size += len(item)
+        if size >= room:
+            break
+    return taken, size
 
 
 def cost_of(record: bytes) -> int:

@@ -13,8 +13,10 @@ frame, which makes it proportional to their rate. An event that comes after the 
 """
 
 import math
+from bisect import bisect_right
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import Any, Protocol
 
 from kcore.steps import ROW_BYTES, Steps, at_once
@@ -299,16 +301,15 @@ class WatchHub:
             # The key's own versions spare each resuming watcher a pass over the writes of all other keys.
             changes = self._changes_of(scope.key, start)
             if changes is not None:
-                wanted = filter(scope.wants, changes)
-                return [scope.encoding.past_event(store, change, scope.flags) for change in wanted], store.revision
+                return scope.encoding.past_events(store, scope.wanted(changes), scope.flags), store.revision
             cursor.follows_key = False
         changes, (unfinished, next_sub_revision) = self._read_log_slice(scope, (start, sub_revision))
         last = unfinished - 1
         if sub_revision:  # a long revision is sent by itself
             last = min(last, start)
         sent_up_to = max(last, start)  # the events of an unfinished `start` wait in the cursor
-        wanted = filter(scope.wants, [change for change in changes if change.revision <= sent_up_to])
-        events += [scope.encoding.past_event(store, change, scope.flags) for change in wanted]
+        wanted = scope.wanted(changes[: bisect_right(changes, sent_up_to, key=attrgetter('revision'))])
+        events += scope.encoding.past_events(store, wanted, scope.flags)
         if last >= start:
             return events, last
         cursor.revision = start

@@ -107,8 +107,8 @@ def _count(contents: StoreContents) -> tuple[int, int]:
     """The number of live keys, and of versions."""
     live: set[bytes] = set()
     versions = 0
-    for _, kv in contents.versions:
-        (live.add if kv.version else live.discard)(hashlib.blake2b(kv.key, digest_size=12).digest())
+    for _, (key, _, _, _, version, _) in contents.versions:
+        (live.add if version else live.discard)(hashlib.blake2b(key, digest_size=12).digest())
         versions += 1
     return len(live), versions
 
@@ -179,9 +179,8 @@ async def _fill(path: Path, data_dir: Path, env: Env, bump: int, check_hash: boo
             found = source
             await load_snapshot(engine, _pieces(path), found.log_index)
         else:
-            await fill_engine(engine, source, IMPORTED_INDEX)
-            keys, versions = (sum(1 for _ in engine.scan(table)) for table in (Table.KEYS, Table.LOG))
-            found = _etcd_summary(path, source, keys, versions)
+            versions = await fill_engine(engine, source, IMPORTED_INDEX)
+            found = _etcd_summary(path, source, sum(1 for _ in engine.scan(Table.KEYS)), versions)
         fsm = StoreFsm(engine)
         fsm.forget_members()
         _bump(fsm, bump)

@@ -3,24 +3,20 @@
 import contextlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import NamedTuple
+
+from msgpack import unpackb
 
 from kstore.engine.layers import Engine, EngineView, Table
 from kstore.errors import Corrupt
-from kstore.model import KeyValue
 from kstore.mvcc.lease import LEASES_MAX, TTL_S_MAX, TTL_S_MIN
-from kstore.mvcc.store import leases_in, version_of
+from kstore.mvcc.records import HEAD, LOG_KEY, Fields
+from kstore.mvcc.store import leases_in
 from kstore.state import auth
 from kstore.state.auth import Accounts
 from kstore.state.fsm import StoreFsm
 
-
-class Version(NamedTuple):
-    """One write. A deletion has only `key` and `mod_revision`, so its `version` is 0."""
-
-    sub: int
-    """The position of this write among the writes of its revision."""
-    kv: KeyValue
+type Version = tuple[int, Fields]
+"""A write after its position among those of its revision. A deletion has only the key and the revision."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,8 +30,8 @@ class StoreContents:
     auth: Accounts = field(default_factory=Accounts)
 
 
-async def fill_engine(engine: Engine, contents: StoreContents, index: int) -> None:
-    """Fill an empty engine, durably, as the state after log entry `index`.
+async def fill_engine(engine: Engine, contents: StoreContents, index: int) -> int:
+    """Fill an empty engine, durably, as the state after log entry `index`. Returns the number of versions.
 
     Raises Corrupt for contents that no store can have; OSError.
     """
@@ -50,12 +46,14 @@ async def fill_engine(engine: Engine, contents: StoreContents, index: int) -> No
             raise Corrupt(f'lease {lease_id} is malformed')
         store.save_lease(store.leases.grant(lease_id, max(ttl_s, TTL_S_MIN), max(0, min(remaining_s, ttl_s))))
     last = (0, 0)
+    count = 0
     for sub, kv in contents.versions:
-        sound = kv.key and 0 <= sub < 1 << 32 and 0 <= kv.create_revision <= kv.mod_revision and kv.version >= 0
-        if not sound or (kv.mod_revision, sub) <= last or kv.mod_revision < 1:
-            raise Corrupt(f'the write at revision {kv.mod_revision} is out of order or malformed')
-        last = kv.mod_revision, sub
-        store.adopt(kv if kv.version else KeyValue(kv.key, b'', 0, kv.mod_revision, 0, 0), sub)
+        key, _, create, mod, version, _ = kv
+        if not (key and 0 <= sub < 1 << 32 and 0 <= create <= mod and version >= 0) or (mod, sub) <= last or mod < 1:
+            raise Corrupt(f'the write at revision {mod} is out of order or malformed')
+        last = mod, sub
+        count += 1
+        store.adopt(kv if version else (key, b'', 0, mod, 0, 0), sub)
         if engine.full:
             await engine.flush(0)
     store.revision = max(1, contents.revision, contents.compacted, last[0])
@@ -63,6 +61,7 @@ async def fill_engine(engine: Engine, contents: StoreContents, index: int) -> No
     fsm.auth.adopt(contents.auth)
     store.save()
     await engine.flush(index)
+    return count
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +69,9 @@ class _Versions:
     view: EngineView
 
     def __iter__(self) -> Iterator[Version]:
-        return (Version(*version_of(log_key, record)) for log_key, record in self.view.scan(Table.LOG))
+        for log_key, record in self.view.visit(Table.LOG):
+            if record is not None:
+                yield LOG_KEY.unpack(log_key)[1], unpackb(record[HEAD:])
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,6 +32,7 @@ def _small_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr('kstore.mvcc.store.COMPACT_STEP_RECORDS', 4)
     monkeypatch.setattr('kstore.engine.draft.DRAFT_LAYER_RECORDS', 7)
     monkeypatch.setattr('kstore.engine.layers.LAYER_RECORDS_MAX', 4)
+    monkeypatch.setattr('kstore.mvcc.txn.BATCH_ROWS', 2)
 
 
 def draw(rng: random.Random, revision: int) -> tuple[Action, list[Any]]:
@@ -67,7 +68,7 @@ async def test_flushes_sweeps_and_crashes_in_the_pauses_change_nothing():
     steady = start(SimulatedDisk(), None)
     paused = start(image, 9)
     pauses = 0
-    for index in range(1, 80):
+    for index in range(1, 160):
         command = Command(*draw(rng, steady.store.revision), client=1 + index // 9, sequence=index, acked=index - 1)
         entries = [Entry(1, index, EntryKind.NORMAL, command.encode())]
         before = steady.store.range(EVERYTHING)

@@ -78,7 +78,7 @@ def test_a_resumed_watch_gets_the_events_of_a_plain_scan(store, seed):
         store.revision += 1
         for sub, key in enumerate(rng.choices(keys, k=rng.randint(1, 3))):
             if store.current(key) and rng.random() < 0.4:
-                store.delete(key, store.revision, sub)
+                store.delete(*store.visit(key, None), store.revision, sub)
             else:
                 store.put(key, rng.randbytes(2), 0, store.revision, sub)
         if rng.random() < 0.1:

@@ -5,15 +5,17 @@ import random
 
 import pytest
 
-from kcore.steps import SteppedJob
+from kcore.steps import SteppedJob, at_once
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.draft import Draft
-from kstore.engine.layers import Engine
+from kstore.engine.layers import Engine, Layer, Table
 from kstore.engine.memory import MemoryBackend
 from kstore.errors import Stopped
 from kstore.model import NO_END, KeyValue, RangeFlag, RangeQuery, SortOrder, SortTarget
 from kstore.mvcc.reading import AnswerLimits
+from kstore.mvcc.records import VersionPlace
 from kstore.mvcc.store import Store
+from kstore.mvcc.walk import Moment, place_at
 from kstore.wire import pack, unpack
 
 KEYS = [b'%02d' % n for n in range(30)] + [b'15' + bytes(600)]
@@ -23,6 +25,8 @@ FIELDS = ('key', 'version', 'create_revision', 'mod_revision', 'value')
 @pytest.fixture
 def store(monkeypatch: pytest.MonkeyPatch) -> Store:
     monkeypatch.setattr('kstore.mvcc.walk.BATCH_ROWS', 3)
+    monkeypatch.setattr('kstore.mvcc.reading.BATCH_ROWS', 3)
+    monkeypatch.setattr('kstore.mvcc.reading.PIECE_BYTES', 40)
     monkeypatch.setattr('kstore.engine.layers.LEAP_ROWS', 4)
     monkeypatch.setattr('kstore.mvcc.walk.NEWS_ROWS_MAX', 60)
     monkeypatch.setattr('kstore.mvcc.reading.RUN_BYTES_MAX', 30)
@@ -36,7 +40,7 @@ async def change(store: Store, rng: random.Random) -> None:
     store.revision += 1
     for sub, key in enumerate(rng.sample(KEYS, 3)):
         if rng.random() < 0.3 and store.place(key):
-            store.delete(key, store.revision, sub)
+            store.delete(*store.visit(key, None), store.revision, sub)
         else:
             store.put(key, rng.randbytes(rng.randrange(2)) * 20, 0, store.revision, sub)
     if rng.random() < 0.2:
@@ -103,14 +107,14 @@ async def test_a_count_of_many_keys_is_right_without_reading_them(tmp_path, monk
         for sub in range(3_000):
             store.put(b'%04d' % sub, b'', 0, 2, sub)
         await engine.flush(1)
-        store.delete(b'0500', 3, 0)
+        store.delete(*store.visit(b'0500', None), 3, 0)
         store.put(b'1500' + bytes(600), b'', 0, 3, 1)
         store.put(b'1501+', b'', 0, 3, 2)
         store.put(b'1502', b'', 0, 3, 3)
         store.revision = 3
         draft = store.over(Draft(engine))
-        draft.delete(b'1000', 4, 0)
-        draft.delete(b'1001', 4, 1)
+        draft.delete(*draft.visit(b'1000', None), 4, 0)
+        draft.delete(*draft.visit(b'1001', None), 4, 1)
         draft.revision = 4
         for reader, revision, count in [(store, 2, 2_900), (store, 3, 2_901), (draft, 4, 2_899)]:
             for options in ({'limit': 1}, {'flags': RangeFlag.COUNT_ONLY}):
@@ -142,3 +146,39 @@ def test_a_read_ends_when_a_snapshot_replaces_the_tables(store: Store):
     store.load(store.leases)
     with pytest.raises(Stopped):
         job.advance()
+
+
+def test_a_range_of_keys_only_reads_no_value_and_is_cut_by_its_keys(store: Store):
+    store.revision = 2
+    for sub, key in enumerate(KEYS[:30]):
+        store.put(key, b'value', 0, 2, sub)
+    for log_key, _ in list(store.engine.scan(Table.LOG)):
+        store.engine.delete(Table.LOG, log_key)
+    query = RangeQuery(b'0', NO_END, flags=RangeFlag.KEYS_ONLY)
+    whole = at_once(store.reading(query, AnswerLimits(counts_values=False)))
+    assert [unpack(kv) for kv in whole.kvs] == [[key, b'', 2, 2, 1, 0] for key in KEYS[:30]]
+    cut = at_once(store.reading(query, AnswerLimits(bytes=100, counts_values=False)))
+    assert (cut.kvs, cut.cut) == (whole.kvs[:3], True)
+
+
+async def test_the_place_of_one_key_is_that_of_its_revision(store: Store):
+    rng = random.Random(2)
+    places = {}
+    with store.holding(1):
+        for _ in range(40):
+            await change(store, rng)
+            places |= {(key, store.revision): store.place(key) for key in KEYS}
+        found = {(key, at): at_once(place_at(store, key, Moment(at))) for key, at in places}
+    assert {name: place and VersionPlace.of(place) for name, place in found.items()} == places
+
+
+def test_a_batch_changes_a_layer_as_its_records_do_one_by_one():
+    rng = random.Random(3)
+    batched = Layer()
+    singly = Layer()
+    for _ in range(50):
+        batch = {key: rng.choice([None, b'', b'value']) for key in sorted(rng.sample(KEYS, rng.randrange(5)))}
+        batched.update(Table.KEYS, batch)
+        for key, value in batch.items():
+            singly.set(Table.KEYS, key, value)
+        assert [getattr(batched, name) for name in Layer.__slots__] == [getattr(singly, n) for n in Layer.__slots__]

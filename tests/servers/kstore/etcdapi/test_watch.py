@@ -43,9 +43,9 @@ async def put(etcd, times: int = 1, size: int = 0, key: bytes = b'a') -> None:
 async def test_an_event_is_encoded_once_for_all_its_watchers(store, monkeypatch):
     etcd = await store.etcd()
     encoded = []
-    encode = watchers.fill_key_value
+    encode = watchers.encode
     streams = [await watching(etcd, range_end=end, watch_id=n) for n, end in enumerate([b'', b'b', b'b', b'c'] * 3)]
-    monkeypatch.setattr(watchers, 'fill_key_value', lambda kv, packed: encoded.append(packed) or encode(kv, packed))
+    monkeypatch.setattr(watchers, 'encode', lambda kv: encoded.append(kv) or encode(kv))
     await put(etcd)
     assert [(r.watch_id, revisions([r])) for s in streams for r in await responses(s)] == [(n, [2]) for n in range(12)]
     assert len(encoded) == 1

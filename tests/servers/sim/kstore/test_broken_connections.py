@@ -21,7 +21,8 @@ def exchanges(monkeypatch):
     Each run has a new client, and keys below a prefix of its own. The last run has no break.
     """
     monkeypatch.setattr('kstore.mvcc.encoding.FRAGMENT_BYTES', 1)  # each event is a message
-    monkeypatch.setattr(Store.reading, '__defaults__', (AnswerLimits(keys=1),))  # and so is each key of a range
+    monkeypatch.setattr('kstore.member.ranges.ANSWER', AnswerLimits(keys=1))  # and so is each key of a range
+    monkeypatch.setattr(Store.reading, '__defaults__', (AnswerLimits(keys=1),))  # also in a transaction
 
     async def run(exchange, store):
         for messages in itertools.count(1):

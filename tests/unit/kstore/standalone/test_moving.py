@@ -16,17 +16,17 @@ from kstore.model import NO_END, KeyValue, RangeQuery
 from kstore.ops import backup
 from kstore.state.auth import Accounts, Permission, User
 from kstore.state.fsm import StoreFsm
-from kstore.state.transfer import StoreContents, Version, fill_engine
+from kstore.state.transfer import StoreContents, fill_engine
 
 
 def database(contents: StoreContents) -> bytes:
     writer = bolt.BoltWriter()
-    body = b''.join(writer.body(rows.buckets(contents)))
+    body = b''.join(page.encode() for page in writer.body(rows.buckets(contents)))
     return writer.head() + body
 
 
 def sample(count: int) -> StoreContents:
-    versions = [Version(0, KeyValue(b'k%d' % (n % 9), bytes(n * 7), 2, n, n % 5, n % 2)) for n in range(2, count)]
+    versions = [(0, KeyValue(b'k%d' % (n % 9), bytes(n * 7), 2, n, n % 5, n % 2)) for n in range(2, count)]
     accounts = Accounts(True, 3, {'u': User(b'hash', ('r',))}, {'r': (Permission(0, b'a', b'b'),)})
     return StoreContents(count, 4, versions, [(1, 60, 60), (-5, 9, 9)], accounts)
 
@@ -40,7 +40,7 @@ def test_accounts_are_read_as_they_were_written():
 def test_a_tree_of_any_height_is_read_as_it_was_written(count: int):
     written = [(b'%01500d' % n, bytes(n * 40)) for n in range(count)]
     writer = bolt.BoltWriter()
-    pages = list(writer.body({b'b': written}))
+    pages = [page.encode() for page in writer.body({b'b': written})]
     assert all(int.from_bytes(page[10:12], 'little') >= 2 for page in pages if page[8] == 1)
     assert list(bolt.Reader(io.BytesIO(b''.join([writer.head(), *pages]))).rows(b'b')) == written
 
