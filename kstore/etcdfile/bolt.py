@@ -7,9 +7,9 @@ Source: go.etcd.io/bbolt, internal/common. PyPI has no maintained library for th
 """
 
 import os
-from collections import deque
 from collections.abc import Generator, Iterable, Iterator, Mapping
-from itertools import pairwise
+from dataclasses import dataclass
+from itertools import islice, pairwise
 from struct import Struct
 from typing import BinaryIO, NamedTuple
 
@@ -195,6 +195,15 @@ class _Level:
 # -- reading ---------------------------------------------------------------------------------------------------------
 
 
+@dataclass(slots=True)
+class _Walk:
+    """One pass over a tree."""
+
+    pages_left: int
+    """The pages that it may still visit, which ends a loop."""
+    step: int = 1
+
+
 class Reader:
     """Reads a file that may be hostile. Every method raises Corrupt or OSError.
 
@@ -216,7 +225,7 @@ class Reader:
             raise Corrupt('it is cut short')
 
     def has(self, bucket: bytes) -> bool:
-        return any(name == bucket for _, name, _, _ in self._elements(self._page(self._root, [self._pages], 0)))
+        return any(name == bucket for _, name, _, _ in self._elements(self._page(self._root, _Walk(self._pages), 0)))
 
     def rows(self, bucket: bytes) -> Iterator[Row]:
         """The rows of a bucket, by ascending key. A bucket that does not exist has none."""
@@ -229,21 +238,22 @@ class Reader:
 
     def last_key(self, bucket: bytes) -> bytes | None:
         """The key of a bucket's last row; None if it has none. Only `rows` checks that it is the highest."""
-        last = deque((leaf for leaf in self._leaves(bucket) if leaf[2]), maxlen=1)
+        last = islice((leaf for leaf in self._leaves(bucket, step=-1) if leaf[2]), 1)
         return max((key for _, key, _, _ in self._elements(last)), default=None)
 
-    def _leaves(self, bucket: bytes) -> Iterator[_Leaf]:
-        for flags, name, at, size in self._elements(self._page(self._root, [self._pages], 0)):
+    def _leaves(self, bucket: bytes, step: int = 1) -> Iterator[_Leaf]:
+        """The leaves of a bucket; from the last to the first if `step` is -1."""
+        for flags, name, at, size in self._elements(self._page(self._root, _Walk(self._pages), 0)):
             if name != bucket:
                 continue
             if not flags & _IS_BUCKET or size < _BUCKET.size:
                 raise Corrupt(f'{bucket.decode()} is no bucket')
             root, _ = _BUCKET.unpack(self._read(at, _BUCKET.size))
-            budget = [self._pages]
+            walk = _Walk(self._pages, step)
             if root:
-                return self._page(root, budget, 0)
+                return self._page(root, walk, 0)
             start = at + _BUCKET.size
-            return self._node(start, at + size, self._read(start, _HEADER.size), budget, 0)
+            return self._node(start, at + size, self._read(start, _HEADER.size), walk, 0)
         return iter(())
 
     def _meta(self, at: int) -> _Meta | None:
@@ -252,19 +262,19 @@ class Reader:
         sound = (meta.magic, meta.version) == (_MAGIC, _VERSION) and _checksum(data[:-8]) == data[-8:]
         return meta if sound and meta.page_bytes >= 512 else None
 
-    def _page(self, number: int, budget: list[int], depth: int) -> Iterator[_Leaf]:
-        """Iterate over the leaves at or below a page. `budget` counts the pages left to visit, which ends a loop."""
+    def _page(self, number: int, walk: _Walk, depth: int) -> Iterator[_Leaf]:
+        """Iterate over the leaves at or below a page."""
         if not 2 <= number < self._pages:
             raise Corrupt(f'it has no page {number}')
         start = number * self._page_bytes
         header = self._read(start, _HEADER.size)
         own_number, _, _, overflow = _HEADER.unpack(header)
-        budget[0] -= 1 + overflow
-        if own_number != number or number + overflow >= self._pages or budget[0] < 0 or depth > DEPTH_MAX:
+        walk.pages_left -= 1 + overflow
+        if own_number != number or number + overflow >= self._pages or walk.pages_left < 0 or depth > DEPTH_MAX:
             raise Corrupt(f'page {number} is damaged, or its tree has a loop')
-        return self._node(start, start + (1 + overflow) * self._page_bytes, header, budget, depth)
+        return self._node(start, start + (1 + overflow) * self._page_bytes, header, walk, depth)
 
-    def _node(self, start: int, end: int, header: bytes, budget: list[int], depth: int) -> Iterator[_Leaf]:
+    def _node(self, start: int, end: int, header: bytes, walk: _Walk, depth: int) -> Iterator[_Leaf]:
         _, kind, count, _ = _HEADER.unpack(header)
         first = start + _HEADER.size
         if kind not in (_BRANCH, _LEAF) or first + count * _ELEMENT_BYTES > end:
@@ -272,8 +282,8 @@ class Reader:
         if kind == _LEAF:
             yield start, end, count
             return
-        for _, _, child in _BRANCH_ELEMENT.iter_unpack(self._read(first, count * _ELEMENT_BYTES)):
-            yield from self._page(child, budget, depth + 1)
+        for _, _, child in list(_BRANCH_ELEMENT.iter_unpack(self._read(first, count * _ELEMENT_BYTES)))[:: walk.step]:
+            yield from self._page(child, walk, depth + 1)
 
     def _elements(self, leaves: Iterable[_Leaf]) -> Iterator[tuple[int, bytes, int, int]]:
         """The flags, the key, and the offset and size of the value of each element of the leaves."""

@@ -10,6 +10,7 @@ from itertools import accumulate, chain
 from operator import attrgetter
 from typing import overload
 
+from kstore.mvcc.runs import Runs
 from kstore.mvcc.store import Change
 
 _PARTS = attrgetter('key', 'record')
@@ -27,11 +28,25 @@ class PackedChanges(Sequence[Change]):
         """The key and the record of each packed change."""
         self._bounds = array('Q', [0])
         """Where each of those begins in the buffer, and where the last one ends."""
+        self._run_starts: list[int] = []
+        self._last = 0, b''
+        """The revision and the key of the newest change."""
+
+    @property
+    def runs(self) -> Runs:
+        return Runs(self, [*self._run_starts, len(self)])
 
     def append(self, change: Change) -> None:
         self.extend([change])
 
     def extend(self, changes: Sequence[Change]) -> None:
+        revision, key = self._last
+        for at, change in enumerate(changes, len(self)):
+            if change.key <= key or change.revision != revision:
+                self._run_starts.append(at)
+                revision = change.revision
+            key = change.key
+        self._last = revision, key
         room = self._plain_max - len(self._plain)
         self._plain += changes[:room]
         if rest := changes[room:]:

@@ -2,13 +2,11 @@
 
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence
-from itertools import batched, pairwise
+from itertools import pairwise
 from operator import attrgetter
 
-from kcore.steps import Steps
 from kstore.model import NO_END
 from kstore.mvcc.store import Change
-from kstore.mvcc.walk import BATCH_ROWS
 
 _KEY = attrgetter('key')
 
@@ -22,14 +20,6 @@ class Runs:
 
     def __len__(self) -> int:
         return len(self._bounds) - 1
-
-    @staticmethod
-    def of(changes: Sequence[Change]) -> Steps[Runs]:
-        bounds = [0]
-        for pairs in batched(enumerate(pairwise(changes), 1), BATCH_ROWS, strict=False):
-            bounds += [at for at, (one, other) in pairs if other.key <= one.key or other.revision != one.revision]
-            yield len(pairs)
-        return Runs(changes, [*bounds, len(changes)])
 
     def within(self, key: bytes, end: bytes | None) -> Iterator[Iterator[Change]]:
         """For each run in order, its changes in a range of keys."""

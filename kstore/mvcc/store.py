@@ -348,8 +348,7 @@ class Store:
         engine = self.engine
         live = engine.get(_KEYS, key)
         before = live or engine.get(_DEAD, key)
-        old_lease = 0 if live is None else PLACE.unpack(live)[4]
-        if old_lease and old_lease != lease:
+        if live is not None and (old_lease := VersionPlace.of(live).lease):
             self._detach(key, old_lease)
         if lease:
             self._attach(key, lease)

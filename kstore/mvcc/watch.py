@@ -163,12 +163,12 @@ class WatchHub:
     def feeds_of(self, key: bytes) -> Sequence[Feed]:
         return [*self._key_feeds.get(key, ()), *self._range_feeds.containing(key)]
 
-    def prepare_large_write(self, draft: Store, changes: Sequence[Change]) -> Steps[None]:
+    def prepare_large_write(self, draft: Store, runs: Runs) -> Steps[None]:
         """Encode the events of a large write in steps, before it takes effect. The next `publish` must have just these.
 
         draft: the store as it will be after the write.
         """
-        runs = yield from Runs.of(changes)
+        changes = runs.changes
         found: dict[Scope, Fragments] = {}
         if len(changes) < len(runs) * len(self._feeds):  # it is cheaper to look up the keys than to ask each feed
             found = dict.fromkeys((yield from self._untouched_scopes(changes)), Fragments())

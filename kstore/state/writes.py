@@ -4,7 +4,7 @@ Such a write runs in steps on a draft of the store, and its last step commits th
 snapshots see the state before it. No other command is applied meanwhile, so the pauses cannot change its result.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 import structlog
 
@@ -12,7 +12,8 @@ from kcore.steps import PAUSE, Steps
 from kstore.engine.draft import Draft
 from kstore.engine.layers import Engine
 from kstore.mvcc.changes import Changes, PackedChanges
-from kstore.mvcc.store import Change, Store
+from kstore.mvcc.runs import Runs
+from kstore.mvcc.store import Store
 
 log = structlog.get_logger('kstore.state')
 
@@ -29,7 +30,7 @@ class LongWrites:
         self.changes: Changes = []
         """The changes that are applied and not published yet."""
         self.large_keys = LARGE_WRITE_KEYS
-        self.prepare: Callable[[Store, Sequence[Change]], Steps[None]] | None = None
+        self.prepare: Callable[[Store, Runs], Steps[None]] | None = None
         """Gets the draft and the changes of a large write before its commit: see `WatchHub.prepare_large_write`."""
 
     def run[T](self, write: Callable[[Store, Changes], Steps[T]]) -> Steps[T]:
@@ -42,7 +43,7 @@ class LongWrites:
             log.info('one write changed many keys, and later requests waited', keys=len(changes))
             yield PAUSE  # earlier changes are published now, so that these are published alone
             if self.prepare is not None:
-                yield from self.prepare(draft, changes)
+                yield from self.prepare(draft, changes.runs)
         tables.commit()
         self._store.revision = draft.revision
         if len(changes) > self.large_keys and not self.changes:

@@ -30,7 +30,7 @@ LEASE_MUTANTS = (
            '        self._barrier.read(ready)\n\n    def serve', '        ready(None)\n\n    def serve'),
     Mutant('a new leader starts every lease anew', 'store', 211, 'kstore/mvcc/lease.py',
            'now + lease.remaining_s for lease', 'now + lease.ttl_s for lease'),
-    Mutant('a lease ends and its keys stay', 'store', 4, 'kstore/mvcc/txn.py', 'in store.leased(lease_id):', 'in ():'),
+    Mutant('a lease ends and its keys stay', 'store', 4, 'kstore/mvcc/txn.py', 'batched(store.leased(lease_id),', 'batched((),'),
     Mutant('a restored snapshot keeps the old leases', 'store', 53, 'kstore/mvcc/store.py',
            'self.leases = leases', "self.leases = getattr(self, 'leases', leases)"),
     Mutant('a detached key goes with its old lease', 'store', 5, 'kstore/mvcc/store.py',

@@ -7,6 +7,7 @@ import pytest
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend, SimulatedDisk
 from kstore.model import NO_END
+from kstore.mvcc.changes import PackedChanges
 from kstore.mvcc.encoding import Scope, encode_event
 from kstore.mvcc.store import Store
 from kstore.mvcc.watch import HistoryCursor, WatchHub
@@ -96,8 +97,9 @@ def test_a_resumed_watch_gets_the_events_of_a_plain_scan(store, seed):
 def test_a_large_write_does_not_ask_each_watch_about_each_of_its_revisions(store):
     hub = WatchHub(store, lambda *_: None)
     feeds = [hub.subscribe(Scope(b'%d/' % number, b'%d0' % number, 0), Listener()) for number in range(300)]
-    changes = [store.put(b'7/%d' % revision, b'', 0, revision, 0) for revision in range(2, 302)]
-    assert sum(hub.prepare_large_write(store, changes)) < 20_000
+    changes = PackedChanges(plain=100)
+    changes.extend([store.put(b'7/%d' % revision, b'', 0, revision, 0) for revision in range(2, 302)])
+    assert sum(hub.prepare_large_write(store, changes.runs)) < 20_000
     hub.publish(changes, 301)
     assert [feed.id for feed in feeds if feed.sent_revision] == [feeds[7].id]
     assert hub.events == 300
@@ -125,3 +127,14 @@ def test_a_passing_watch_of_a_range_is_compared_with_few_others(store):
     hub.unsubscribe(feed, None)
     assert not hub.feeds_of(b'zz')
     assert len(comparisons) < 200
+
+
+def test_packed_changes_are_those_that_were_added_in_runs_of_ascending_keys(store):
+    writes = [(b'a', 2), (b'b', 2), (b'long', 2), (b'b', 2), (b'c', 2), (b'd', 3), (b'd', 3)]
+    added = [store.put(key, key * sub, 0, revision, sub) for sub, (key, revision) in enumerate(writes)]
+    changes = PackedChanges(plain=2)
+    changes.append(added[0])
+    changes.extend(added[1:4])
+    changes.extend(added[4:])
+    assert list(changes) == changes[:] == added
+    assert [list(run) for run in changes.runs.within(b'a', NO_END)] == [added[:3], added[3:5], added[5:6], added[6:]]

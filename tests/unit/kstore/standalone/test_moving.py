@@ -42,7 +42,9 @@ def test_a_tree_of_any_height_is_read_as_it_was_written(count: int):
     writer = bolt.BoltWriter()
     pages = [page.encode() for page in writer.body({b'b': written})]
     assert all(int.from_bytes(page[10:12], 'little') >= 2 for page in pages if page[8] == 1)
-    assert list(bolt.Reader(io.BytesIO(b''.join([writer.head(), *pages]))).rows(b'b')) == written
+    reader = bolt.Reader(io.BytesIO(b''.join([writer.head(), *pages])))
+    assert list(reader.rows(b'b')) == written
+    assert reader.last_key(b'b') == (written[-1][0] if written else None)
 
 
 async def test_a_file_with_any_damage_is_refused_or_gives_a_store_that_loads():
@@ -72,7 +74,7 @@ def test_a_tree_that_contains_itself_is_refused():
     branch = next(at for at in range(0, len(data), bolt.PAGE_BYTES) if data[at + 8] == 1)
     data[branch + 24 : branch + 32] = data[branch : branch + 8]
     with pytest.raises(Corrupt, match='has a loop'):
-        rows.contents(bolt.Reader(io.BytesIO(data)))
+        list(rows.contents(bolt.Reader(io.BytesIO(data))).versions)
 
 
 async def test_a_restore_that_fails_can_be_repeated(env: Env, tmp_path: Path):
