@@ -28,6 +28,7 @@ GROUPS: dict[str, float] = {
     'kctl': 15,
     'node': 30,
     'own': 12,
+    'store': 70,
 }
 """The groups, each with about the seconds that one round of it takes."""
 

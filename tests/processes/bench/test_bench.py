@@ -75,6 +75,13 @@ def test_the_benchmark_of_breadth_compares_two_sizes_of_what_has_no_peer():
     assert 'own: back up 10 pods' in {figure['case'] for figure in times if figure['ratio']}
 
 
+@pytest.mark.repetition
+@pytest.mark.needs('etcd')
+def test_the_benchmark_of_breadth_compares_both_protocols_of_the_store_with_etcd():
+    cases = {figure['case'] for figure in bench('breadth', '--case=store') if figure['ratio']}
+    assert {f'store: a restore, {way}, store of 1,000 keys' for way in ("etcd's protocol", 'native')} <= cases
+
+
 def test_a_setup_pins_the_processes_that_start_in_it():
     before = os.sched_getaffinity(0)
     with Setup(cores=1).pinned():
