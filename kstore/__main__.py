@@ -18,7 +18,8 @@ with imports.quickly():
 
 def main(argv: list[str], *, like_etcd: bool = False) -> int:
     if argv and not argv[0].startswith('-'):
-        from kstore.ops.cli import main as cli  # noqa: PLC0415 — a member's start does not need it
+        with imports.quickly():
+            from kstore.ops.cli import main as cli  # noqa: PLC0415 — a member's start does not need it
 
         return cli(argv, like_etcd=like_etcd)
     code_copy.enter()
