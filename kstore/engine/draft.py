@@ -1,6 +1,6 @@
 """The records of a write that is not finished yet. Only that write sees them, and no flush or snapshot has them."""
 
-from kstore.engine.layers import Batch, Engine, Layer, Leap, Records, Table, Visits, present, short_and_long
+from kstore.engine.layers import Batch, Engine, Layer, Leap, Records, Table, Visits, present
 from kstore.engine.longkeys import STORED_BYTES_MAX
 
 DRAFT_LAYER_RECORDS = 131_072
@@ -30,10 +30,11 @@ class Draft:
         self._layer_for(key).set(table, key, None)
 
     def update(self, table: Table, records: Batch) -> None:
-        short, long = short_and_long(records)
-        self._newest().update(table, short)
+        long = {key: records[key] for key in records if len(key) > STORED_BYTES_MAX}
         if long:
             self._long.update(table, long)
+            records = {key: value for key, value in records.items() if key not in long}
+        self._newest().update(table, records)
 
     def _layer_for(self, key: bytes) -> Layer:
         return self._long if len(key) > STORED_BYTES_MAX else self._newest()

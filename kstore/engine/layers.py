@@ -56,7 +56,7 @@ Records = Iterator[tuple[bytes, bytes]]
 Visits = Iterator[tuple[bytes, bytes | None]]
 """An iterator of keys and values, in which None is the value of a record whose deletion is not flushed yet."""
 Batch = dict[bytes, bytes | None]
-"""Changes of one table, by ascending key. None deletes a record."""
+"""Changes of one table. None deletes a record."""
 
 
 class Leap(NamedTuple):
@@ -129,7 +129,8 @@ class Tables(Protocol):
 
     def delete(self, table: Table, key: bytes) -> None: ...
 
-    def update(self, table: Table, records: Batch) -> None: ...
+    def update(self, table: Table, records: Batch) -> None:
+        """Put and delete records, which come by ascending key."""
 
     def scan(self, table: Table, start: bytes = b'', end: bytes | None = None) -> Records: ...
 
@@ -170,7 +171,7 @@ class Layer:
         self.bytes += len(key) + (len(value) if value is not None else 0)
 
     def update(self, table: int, records: Batch) -> None:
-        """`set` many records."""
+        """`set` many records, which come by ascending key."""
         values = self.values[table]
         keys = self.keys[table]
         new = list(filterfalse(values.__contains__, records))
@@ -229,12 +230,6 @@ def present(visits: Visits) -> Records:
     return ((key, value) for key, value in visits if value is not None)
 
 
-def short_and_long(records: Batch) -> tuple[Batch, Batch]:
-    """Divide records into those that a backend can hold, and those with longer keys."""
-    long = {key: records[key] for key in records if len(key) > STORED_BYTES_MAX}
-    return {key: value for key, value in records.items() if key not in long} if long else records, long
-
-
 class Engine:
     """The tables: layers in memory over one backend."""
 
@@ -289,16 +284,18 @@ class Engine:
             self._active.set(table, key, None)
 
     def update(self, table: Table, records: Batch) -> None:
-        short, long = short_and_long(records)
-        self._active.update(table, short)
-        for key, value in long.items():
-            self._set_long(table, key, value)
+        """Make changes one by one. Only a draft gets batches that are large enough for `Layer.update` to pay."""
+        for key, value in records.items():
+            if len(key) > STORED_BYTES_MAX:
+                self._set_long(table, key, value)
+            else:
+                self._active.set(table, key, value)
 
     def merge(self, layer: Layer) -> None:
         """Make the changes of a layer."""
-        for table, keys, values in zip(Table, layer.keys, layer.values, strict=True):
-            if keys:
-                self.update(table, {key: values[key] for key in keys})
+        for table, records in zip(Table, layer.values, strict=True):
+            if records:
+                self.update(table, records)
 
     def adopt(self, layer: Layer) -> None:
         """Take over a layer without long keys, in a time that does not grow with its size."""
