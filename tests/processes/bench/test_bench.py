@@ -78,7 +78,7 @@ def test_the_benchmark_of_breadth_compares_two_sizes_of_what_has_no_peer():
 @pytest.mark.repetition
 @pytest.mark.needs('etcd')
 def test_the_benchmark_of_breadth_compares_both_protocols_of_the_store_with_etcd():
-    cases = {figure['case'] for figure in bench('breadth', '--case=store') if figure['ratio']}
+    cases = {figure['case'] for figure in bench('breadth', '--case=store') if figure.get('ratio')}
     assert {f'store: a restore, {way}, store of 1,000 keys' for way in ("etcd's protocol", 'native')} <= cases
 
 
