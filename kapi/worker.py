@@ -13,7 +13,7 @@ from typing import Any
 
 from kapi.errors import TooLarge
 from kcore import tasks
-from kcore.effort import Exhausted, Meter
+from kcore.effort import METER, Exhausted, Meter
 from kcore.env import Disk
 
 QUICK_EFFORT = 200_000
@@ -25,11 +25,13 @@ EFFORT_MAX = 50_000_000
 class Load(Meter):
     """The work of one request."""
 
-    __slots__ = ('has_begun', 'is_heavy')
+    __slots__ = ('has_begun', 'is_heavy', 'is_shallow')
 
     def __init__(self) -> None:
         self.left = QUICK_EFFORT
         self.is_heavy = False
+        self.is_shallow = False
+        """Whether the body has too few lists and maps to be nested too deeply, and nothing has added to it."""
         self.has_begun = False
         """Whether a step has run in the thread."""
 
@@ -45,7 +47,8 @@ class Worker:
         """Run a step of a request. Raises TooLarge if it spends more than EFFORT_MAX."""
         if not load.is_heavy:
             try:
-                return load.run(step, *args)
+                with METER.set(load):
+                    return step(*args)
             except Exhausted:
                 load.is_heavy = True
         if load.has_begun:
@@ -69,6 +72,7 @@ class Worker:
 
 def _metered[T](meter: Meter, step: Callable[..., T], args: tuple[Any, ...]) -> T:
     try:
-        return meter.run(step, *args)
+        with METER.set(meter):
+            return step(*args)
     except Exhausted:
         raise TooLarge(f'the work on this object is over the limit of {EFFORT_MAX} units of cost') from None

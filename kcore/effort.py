@@ -1,12 +1,10 @@
 """Counts work that the size of its input does not bound, such as a CEL rule or the defaults of a schema.
 
-Such code calls `spend`. Whoever runs it may set a `Meter`, which ends the work at a limit. Without one nothing is
+Such code calls `spend`. Whoever runs it may set `METER`, which ends the work at a limit. Without one nothing is
 counted. The unit is that of CEL's costs, about a quarter of a microsecond.
 """
 
-from collections.abc import Callable
 from contextvars import ContextVar
-from typing import Any
 
 
 class Exhausted(BaseException):
@@ -19,21 +17,13 @@ class Meter:
     def __init__(self, left: int) -> None:
         self.left = left
 
-    def run[T](self, work: Callable[..., T], *args: Any) -> T:
-        """Call `work`, and charge this meter for what it spends. Raises Exhausted."""
-        token = _meter.set(self)
-        try:
-            return work(*args)
-        finally:
-            _meter.reset(token)
 
-
-_meter: ContextVar[Meter | None] = ContextVar('meter', default=None)
+METER: ContextVar[Meter | None] = ContextVar('meter', default=None)
 
 
 def spend(units: int) -> None:
     """Charge the running meter. Raises Exhausted."""
-    meter = _meter.get()
+    meter = METER.get()
     if meter is not None:
         meter.left -= units
         if meter.left < 0:
@@ -42,5 +32,5 @@ def spend(units: int) -> None:
 
 def affordable(units: int) -> int:
     """As many of these units as the running meter has left, for work that keeps its own count."""
-    meter = _meter.get()
+    meter = METER.get()
     return units if meter is None or units < meter.left else meter.left

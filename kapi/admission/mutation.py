@@ -54,6 +54,7 @@ def decoded(seen: Attributes, patched: Obj, conform: SchemaConformer, validation
     """Decode the result of a patch of `seen.obj`. Raises InternalError, and what `weigh` does."""
     try:
         as_object(patched)
+        seen.load.is_shallow = False
         weigh(patched, seen.old, seen.load)
         if seen.kind.edition:
             return _custom(seen.object_type, patched, conform)

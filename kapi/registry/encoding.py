@@ -24,12 +24,13 @@ def weigh(obj: Obj, old: Obj | None, load: Load) -> None:
 
     Raises TooDeep, TooManyValues.
     """
+    if load.is_shallow and not load.is_heavy:
+        return
     text = _json(obj, old)
     if sizes.is_heavy(text):
         load.is_heavy = True
-        if sizes.holds_more(_unmanaged(obj), sizes.VALUES_MAX + 1) and sizes.holds_more(
-            _unmanaged(obj), _values_max(old) + 1
-        ):
+        own = _unmanaged(obj)
+        if sizes.holds_more(own, sizes.VALUES_MAX + 1) and sizes.holds_more(own, _values_max(old) + 1):
             raise sizes.too_many_values('the object')
 
 
@@ -40,6 +41,8 @@ async def encoded(kind: Kind, obj: Obj, old: Obj | None, write: WriteContext, wo
     """
     stored = obj if kind.conversion is None else await kind.conversion.stored(obj)
     value = encode(stored, partial(_json, old=old))
+    if len(value) <= 2 * sizes.VALUES_MAX:  # each value takes two bytes
+        return value
     is_crowded = sizes.has_more_values(value) and sizes.has_more_values(value, _values_max(old))
     if len(value) <= VALUE_BYTES_MAX and not is_crowded:
         return value

@@ -39,6 +39,11 @@ def is_heavy(text: bytes) -> bool:
     return len(text) > 2 * HEAVY_VALUES and len(text) // 64 + _marks(text) > HEAVY_VALUES
 
 
+def is_shallow(text: bytes) -> bool:
+    """Whether JSON has so few lists and maps that it cannot be nested too deeply, even with managedFields."""
+    return text.count(b'{') + text.count(b'[') < DEPTH_MAX // 2
+
+
 def _marks(text: bytes) -> int:
     return text.count(b',') + text.count(b'[') + text.count(b'{')
 

@@ -132,6 +132,7 @@ async def parsed(ctx: Context, data: bytes, media: str) -> tuple[Obj, str]:
 
 def note_size(ctx: Context, data: bytes, media: str) -> None:
     """Note whether a body makes its request heavy. JSON with too many values raises TooManyValues."""
+    ctx.load.is_shallow = data.startswith(b'{') and sizes.is_shallow(data)
     if len(data) > sizes.HEAVY_VALUES:
         if media == JSON:
             ctx.load.is_heavy |= sizes.is_heavy(data)
