@@ -15,7 +15,7 @@ from kcore.env import Env
 from kstore.command import COMMAND_BYTES_MAX, Action, Caller, Command, encode_request, stamp, too_large
 from kstore.errors import OK, NoLeader, Outdated, Overloaded, ResultTooLarge, SessionExpired, Timeout
 from kstore.member.member import Member
-from kstore.member.router import SWEEP_S
+from kstore.member.router import PENDING_CHECK_S
 from kstore.member.tickets import INFLIGHT_BYTES_MAX, ORDINARY_INFLIGHT_MAX, GaveUp, Respond, never_gives_up
 from kstore.state.session import SESSION_RESULTS_MAX
 from kstore.wire import WRITE, failure
@@ -135,7 +135,7 @@ class Proposer:
 
         def answered(result: bytes) -> None:
             if result[0] in (NoLeader.code, Timeout.code, Overloaded.code):
-                asyncio.get_running_loop().call_later(SWEEP_S, self._settle, session, sequence, on_settled)
+                asyncio.get_running_loop().call_later(PENDING_CHECK_S, self._settle, session, sequence, on_settled)
             else:
                 del session.unanswered[sequence]
                 on_settled(result)

@@ -23,7 +23,7 @@ from kstore.errors import Compacted, Corrupt
 from kstore.etcdapi.core import EtcdApi
 from kstore.etcdfile.keyvalues import VARINTS, encode
 from kstore.model import WatchFlag
-from kstore.mvcc.encoding import FRAGMENT_BYTES, Encoding, Fragments, Scope
+from kstore.mvcc.encoding import FRAGMENT_BYTES, EncodedEvents, Encoding, Scope
 from kstore.mvcc.records import HEAD
 from kstore.mvcc.store import Change, Store
 from kstore.mvcc.watch import WATCH_ROWS, HistoryCursor
@@ -135,7 +135,7 @@ class _Protobuf(Encoding):
     def fragment(self, events: list[bytes]) -> bytes:
         return b''.join(events)
 
-    def large_batch(self, feed: int, fragments: Fragments, revision: int) -> EventBatch:
+    def large_batch(self, feed: int, fragments: EncodedEvents, revision: int) -> EventBatch:
         # A fragment has one revision, so it can pass for an event.
         batch = EventBatch(self._api, fragments.parts, revision)
         batch.count = fragments.count

@@ -22,7 +22,7 @@ from kstore.replication.node import Node
 from kstore.replication.peers import Peers
 from kstore.wire import FRAME_BYTES_MAX, WRITE, Op, failure
 
-SWEEP_S = 0.05
+PENDING_CHECK_S = 0.05
 """Interval at which waiting requests are retried and their deadlines checked."""
 ANSWER_BYTES_MAX = FRAME_BYTES_MAX // 2
 """The largest result for a forwarded request. A frame over the limit would close the link to the follower."""
@@ -169,7 +169,7 @@ class Router:
         """Sweep periodically while any request waits. It may wait for a leader that has failed during quiescence."""
         while True:
             await self._pending.wait()
-            await asyncio.sleep(SWEEP_S)
+            await asyncio.sleep(PENDING_CHECK_S)
             if self._tickets.waiting or self._forwarded or self._barrier.waiting or self._barrier.in_round:
                 self._node.wake()
             else:

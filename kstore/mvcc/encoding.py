@@ -23,7 +23,7 @@ _NO_DELETE = int(WatchFlag.NO_DELETE)
 
 
 @dataclass(slots=True)
-class Fragments:
+class EncodedEvents:
     """The events that a large write has for one scope."""
 
     parts: list[bytes] = field(default_factory=list)
@@ -51,7 +51,7 @@ class Encoding:
         """Join encoded events of one revision into one piece of a large batch."""
         return pack_array(events)
 
-    def large_batch(self, feed: int, fragments: Fragments, revision: int) -> Any:
+    def large_batch(self, feed: int, fragments: EncodedEvents, revision: int) -> Any:
         """Build a feed's frames, like `batch`, from events that are already joined into pieces."""
         return _frames(feed_head(feed), fragments.parts, revision)
 
@@ -105,9 +105,9 @@ def _frames(head: bytes, fragments: list[bytes], revision: int) -> bytes:
     return b''.join(frames)
 
 
-def fragments_for(scope: Scope, store: Store, runs: Runs) -> Steps[Fragments]:
+def fragments_for(scope: Scope, store: Store, runs: Runs) -> Steps[EncodedEvents]:
     """Encode, in steps, the events that a large write has for one scope."""
-    found = Fragments()
+    found = EncodedEvents()
     for run in runs.within(scope.key, scope.end):
         events: list[bytes] = []
         size = 0

@@ -22,7 +22,7 @@ from typing import Any, Protocol
 from kcore.steps import ROW_BYTES, Steps, at_once
 from kstore.errors import Compacted
 from kstore.model import WatchFlag
-from kstore.mvcc.encoding import PREV_KV, SCAN_RECORDS, Encoding, Fragments, Scope, fragments_for, progress_frame
+from kstore.mvcc.encoding import PREV_KV, SCAN_RECORDS, EncodedEvents, Encoding, Scope, fragments_for, progress_frame
 from kstore.mvcc.intervals import Intervals
 from kstore.mvcc.logindex import LogIndex, Position
 from kstore.mvcc.runs import Runs
@@ -102,7 +102,7 @@ class WatchHub:
         self._next_id = 1
         self._key_feeds: dict[bytes, list[Feed]] = {}
         self._range_feeds = Intervals[Feed]()
-        self._prepared: tuple[Runs, dict[Scope, Fragments]] | None = None
+        self._prepared: tuple[Runs, dict[Scope, EncodedEvents]] | None = None
         """What `prepare_large_write` has made for the next `publish`: its changes, and their events by scope."""
         self._progress_feeds: dict[Feed, None] = {}
         """The feeds whose watches asked for progress notifications."""
@@ -169,9 +169,9 @@ class WatchHub:
         draft: the store as it will be after the write.
         """
         changes = runs.changes
-        found: dict[Scope, Fragments] = {}
+        found: dict[Scope, EncodedEvents] = {}
         if len(changes) < len(runs) * len(self._feeds):  # it is cheaper to look up the keys than to ask each feed
-            found = dict.fromkeys((yield from self._untouched_scopes(changes)), Fragments())
+            found = dict.fromkeys((yield from self._untouched_scopes(changes)), EncodedEvents())
         for _ in range(PREPARE_PASSES):
             for scope in tuple(self._feeds):
                 if scope in self._feeds and scope not in found:
@@ -188,7 +188,7 @@ class WatchHub:
             yield 2 + len(touched)
         return [feed.scope for feed in feeds if feed.listeners]  # one that was dropped meanwhile has missed look-ups
 
-    def _publish_prepared(self, runs: Runs, found: dict[Scope, Fragments], revision: int) -> None:
+    def _publish_prepared(self, runs: Runs, found: dict[Scope, EncodedEvents], revision: int) -> None:
         """Send a large write's events after all pending ones. Those of a feed that is new since are encoded now."""
         self._prepared = None
         for feed in tuple(self._feeds.values()):

@@ -13,7 +13,7 @@ from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
 from kstore.errors import NoLeader, Overloaded
 from kstore.member.member import Member
-from kstore.member.router import SWEEP_S
+from kstore.member.router import PENDING_CHECK_S
 from kstore.member.tickets import INFLIGHT_MAX, ORDINARY_INFLIGHT_MAX
 from kstore.raft.errors import ReadDropped
 from kstore.wire import Op, split_result
@@ -50,7 +50,7 @@ def test_the_router_does_not_sweep_while_no_request_waits():
         await asyncio.sleep(60.0)
         assert not sweeps
         router.submit(Op.KEEPALIVE, 1, answers.append)
-        await asyncio.sleep(5.0 + 2 * SWEEP_S)
+        await asyncio.sleep(5.0 + 2 * PENDING_CHECK_S)
         assert split_result(answers[0])[0] == NoLeader.code, 'given up at its deadline'
         swept = len(sweeps)
         assert swept > 1
