@@ -24,7 +24,7 @@ with imports.quickly():
     from kctl.verbs.lib import completing, kubectl_only
     from kctl.verbs.lib.flags import first_word, for_click
     from kctl.verbs.lib.session import COMMAND_LINE_KEY, GLOBAL_OPTIONS, GlobalFlags, for_completion
-    from kctl.verbs.lib.suggestions import AdvisingGroup, with_advice
+    from kctl.verbs.lib.suggestions import SuggestingGroup, with_advice
     from kctl.verbs.lib.summaries import HELP_WITHOUT_ARGUMENTS
 
 SECTIONS = {
@@ -109,7 +109,7 @@ VERBS = {verb: place for verbs in SECTIONS.values() for verb, place in verbs.ite
 EPILOG = 'Begin with `kctl help first-cluster`. `kctl help manual` lists all pages.'
 
 
-class Root(AdvisingGroup):
+class Root(SuggestingGroup):
     """The group of all verbs. It imports a verb when it is asked for."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:

@@ -14,7 +14,7 @@ from kcore.env import Env
 from kctl.verbs.lib.clusters import AGENT_DATA, DIRECTORY, one_line_errors, require_started
 from kctl.verbs.lib.machines import install, options_follow_subcommand, secret_from
 from kctl.verbs.lib.settings import configurable, settings_options
-from kctl.verbs.lib.suggestions import AdvisingGroup
+from kctl.verbs.lib.suggestions import SuggestingGroup
 from kubeling.cluster.settings.declaration import Command
 from kubeling.cluster.settings.layout import KUBELET_PORT, Layout
 from kubeling.cluster.settings.overrides import Overrides, override
@@ -39,7 +39,7 @@ MOVED = click.option(
 )
 
 
-@click.group('agent', cls=AdvisingGroup, invoke_without_command=True, subcommand_metavar='[install]')
+@click.group('agent', cls=SuggestingGroup, invoke_without_command=True, subcommand_metavar='[install]')
 @click.option('--server', 'servers', default='', help='URL of an API server; several with commas.')
 @TOKEN
 @TOKEN_FILE

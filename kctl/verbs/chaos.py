@@ -16,7 +16,7 @@ from kcore.meta.times import format_duration
 from kcore.terminal import SIGNAL_EXIT_BASE
 from kctl.verbs.lib import flags, forwarding
 from kctl.verbs.lib.clusters import DATA_DIR, NEW_FILE, NOT_EMPTY, OUTER_DATA_DIR, loaded, one_line_errors
-from kctl.verbs.lib.suggestions import AdvisingGroup
+from kctl.verbs.lib.suggestions import SuggestingGroup
 from kubeling.cluster.directory.faults import Direction, Fault, parse_rate
 from kubeling.cluster.errors import ClusterError
 from kubeling.text import durations
@@ -70,7 +70,7 @@ LINK_OPTIONS: Callable[[Any], Any] = flags.together(
 )
 
 
-@click.group('chaos', cls=AdvisingGroup)
+@click.group('chaos', cls=SuggestingGroup)
 def command() -> None:
     """Inject partitions, slow disks, hangs and crashes.
 

@@ -10,7 +10,7 @@ from kclient.blocking.errors import CommandError
 from kcore import imports
 from kctl.verbs.image_local import AS_DOCKER, FORMAT
 from kctl.verbs.lib.session import Verb, say, warn
-from kctl.verbs.lib.suggestions import AdvisingGroup
+from kctl.verbs.lib.suggestions import SuggestingGroup
 from kctl.verbs.lib.summaries import HELP_WITHOUT_ARGUMENTS
 from kubeling.build.errors import errors_at_line
 from kubeling.cluster.compat.docker import engine, refusals
@@ -26,7 +26,7 @@ def _places(module: str, names: str) -> dict[str, str]:
     return {word.partition('=')[0]: f'{module}:{word.rpartition("=")[2]}' for word in names.split()}
 
 
-class _Group(AdvisingGroup):
+class _Group(SuggestingGroup):
     """A group that imports a command when it is asked for, and refuses Docker's other commands by name."""
 
     is_suggested = False  # a mistyped `start` or `stop` is meant for a cluster

@@ -17,11 +17,11 @@ from kcore.env import Env
 from kcore.meta import names
 from kcore.meta.objects import Obj, condition_is, deleting, get_condition, key_of, name_of, status_of
 from kctl.verbs.lib.session import GlobalFlags, Session, Verb, say, with_session
-from kctl.verbs.lib.suggestions import AdvisingGroup
+from kctl.verbs.lib.suggestions import SuggestingGroup
 from kubeling.text.durations import parse_seconds
 
 
-@click.group('federation', cls=AdvisingGroup)
+@click.group('federation', cls=SuggestingGroup)
 def command() -> None:
     """Run workloads and Services across several clusters."""
 

@@ -26,14 +26,14 @@ from kctl.verbs.image_nodes import (
     remove_image,
 )
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.suggestions import AdvisingGroup
+from kctl.verbs.lib.suggestions import SuggestingGroup
 from knode.images.reference import parse_reference
 from knode.node.errors import ImageError, os_text
 
 ARCHIVES = ('.tar', '.tgz', '.gz', '.zst', '.xz', '.bz2')
 
 
-class ImageCommands(AdvisingGroup):
+class ImageCommands(SuggestingGroup):
     """Imports the builder only for its own commands."""
 
     BUILDER = ('build', 'prune')

@@ -24,7 +24,7 @@ from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import DIRECTORY, one_line_errors, require_outside
 from kctl.verbs.lib.session import GlobalFlags, Session, Verb, say
 from kctl.verbs.lib.settings import settings_options, user_defaults
-from kctl.verbs.lib.suggestions import AdvisingGroup
+from kctl.verbs.lib.suggestions import SuggestingGroup
 from knode.node.errors import ImageError
 from kubeling import files, gaps
 from kubeling.cluster.compat import launchers, nearest, shell
@@ -101,7 +101,7 @@ def _verb_at(args: Sequence[str]) -> int | None:
     return None
 
 
-class _Group(AdvisingGroup):
+class _Group(SuggestingGroup):
     """kind takes its global flags at every level."""
 
     command_class = _Command

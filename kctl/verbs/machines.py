@@ -10,13 +10,13 @@ from kcore.env import Env
 from kctl.verbs.lib.clusters import DATA_DIR, PLAIN_DATA_DIR, meant_data, one_line_errors
 from kctl.verbs.lib.machines import machine_in, operations_in, options_follow_subcommand
 from kctl.verbs.lib.settings import settings_options
-from kctl.verbs.lib.suggestions import AdvisingGroup
+from kctl.verbs.lib.suggestions import SuggestingGroup
 from kubeling.cluster.settings.declaration import Command
 from kubeling.cluster.settings.overrides import Overrides
 from kubeling.text.durations import parse_seconds
 
 
-@click.group('machines', cls=AdvisingGroup, invoke_without_command=True, subcommand_metavar='[remove NAME]')
+@click.group('machines', cls=SuggestingGroup, invoke_without_command=True, subcommand_metavar='[remove NAME]')
 @PLAIN_DATA_DIR
 @click.option('-o', '--output', type=click.Choice(['json']), help='Also gives certificate expiry and clock offsets.')
 @click.pass_context

@@ -14,13 +14,13 @@ from kctl.verbs.lib.clusters import (
 )
 from kctl.verbs.lib.machines import install, options_follow_subcommand
 from kctl.verbs.lib.settings import completed, configurable, settings_options
-from kctl.verbs.lib.suggestions import AdvisingGroup
+from kctl.verbs.lib.suggestions import SuggestingGroup
 from kubeling.cluster.settings.declaration import Command
 from kubeling.cluster.settings.overrides import Overrides
 from kubeling.cluster.settings.systems import require_linux
 
 
-@click.group('server', cls=AdvisingGroup, invoke_without_command=True, subcommand_metavar='[install]')
+@click.group('server', cls=SuggestingGroup, invoke_without_command=True, subcommand_metavar='[install]')
 @data_dir_option(Path('.kubeling'))
 @click.option(
     '--join', type=NOT_EMPTY, metavar='URL', help='Join the cluster of this server. Default: start a new cluster.'

@@ -9,14 +9,14 @@ import click
 from kcore import imports
 from kcore.env import Env
 from kctl.verbs.lib.clusters import DATA_DIR, SHOWN_DATA_DIR, loaded, one_line_errors
-from kctl.verbs.lib.suggestions import AdvisingGroup
+from kctl.verbs.lib.suggestions import SuggestingGroup
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import host_and_port
 
 BUILTIN = 'builtin'
 
 
-@click.group('store', cls=AdvisingGroup)
+@click.group('store', cls=SuggestingGroup)
 def command() -> None:
     """Show the cluster's store, point etcdctl at it, or move its objects to etcd and back."""
 

@@ -27,7 +27,7 @@ from kcore.contracts.jointoken import SIGNATURE_PREFIX, JoinToken
 from kcore.env import Env
 from kctl.verbs.lib.clusters import one_line_errors
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.suggestions import AdvisingGroup
+from kctl.verbs.lib.suggestions import SuggestingGroup
 from kctl.verbs.lib.targets import Target
 from kctl.verbs.lib.watching import states
 from kubeling.cluster.settings.layout import Layout
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 SIGNED_WITHIN_S = 30.0
 
 
-@click.group('token', cls=AdvisingGroup)
+@click.group('token', cls=SuggestingGroup)
 def command() -> None:
     """Manage the tokens with which new nodes join."""
 

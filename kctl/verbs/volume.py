@@ -15,13 +15,13 @@ from kcore.meta.objects import Obj, annotations_of, get_path, name_of, status_of
 from kctl.verbs.lib.clusters import NOT_EMPTY, one_line_errors
 from kctl.verbs.lib.passphrases import PASSPHRASE_FILE, passphrase
 from kctl.verbs.lib.session import GlobalFlags, Session, Verb, say, warn, with_session
-from kctl.verbs.lib.suggestions import AdvisingGroup
+from kctl.verbs.lib.suggestions import SuggestingGroup
 
 MARK = 'storageclass.kubernetes.io/is-default-class'
 HEADER = ['NAME', 'FOR', 'STATUS', 'SIZE', 'USED', 'ENFORCED', 'NODE', 'PATH']
 
 
-@click.group('volume', cls=AdvisingGroup)
+@click.group('volume', cls=SuggestingGroup)
 def command() -> None:
     """Manage the data of claims and snapshots: `volume ls`, `save`, `restore` and `rm`."""
 

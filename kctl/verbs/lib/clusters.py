@@ -15,7 +15,7 @@ from kcore.env import Env
 from kcore.tasks import causes
 from kctl.verbs.lib import forwarding
 from kctl.verbs.lib.session import GlobalFlags
-from kctl.verbs.lib.suggestions import AdvisingGroup
+from kctl.verbs.lib.suggestions import SuggestingGroup
 from kubeling.cluster.directory import started
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import SHELL_VARIABLE, Layout
@@ -158,7 +158,7 @@ ALSO = {'create': 'up', 'start': 'up', 'stop': 'down', 'ls': 'list', 'remove': '
 """The names that kind, k3d and minikube have for our verbs."""
 
 
-class Verbs(AdvisingGroup):
+class Verbs(SuggestingGroup):
     """A command group that also accepts the verbs of other tools."""
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:

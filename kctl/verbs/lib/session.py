@@ -19,7 +19,7 @@ from kcore.counts import counted
 from kcore.meta.gvk import BadNameError
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import completing, flags, kubectl_only, overrides
-from kctl.verbs.lib.suggestions import AdvisingGroup
+from kctl.verbs.lib.suggestions import SuggestingGroup
 
 if TYPE_CHECKING:
     from kclient.blocking.discovery import Catalog
@@ -35,7 +35,7 @@ class Verb(click.Command):
         return super().parse_args(ctx, args if ctx.resilient_parsing else flags.for_click(ctx, args))
 
 
-class Family(AdvisingGroup):
+class Family(SuggestingGroup):
     """A verb with subcommands, which may stand after a flag: `rollout -n x status`."""
 
     def __init__(self, *args: Any, aliases: Mapping[str, str] | None = None, **options: Any) -> None:

@@ -67,7 +67,7 @@ HABITS = {
 """Advice for the first words of commands of kind, k3d, k3s and minikube."""
 
 
-class AdvisingGroup(SummarizedGroup):
+class SuggestingGroup(SummarizedGroup):
     """A group that answers an unknown word with advice. Click's own would offer `rotate` for `restart`."""
 
     is_suggested = True
@@ -116,7 +116,7 @@ class AdvisingGroup(SummarizedGroup):
 def _subcommands(root: click.Group, ctx: click.Context) -> Iterator[tuple[str, str]]:
     for name in root.list_commands(ctx):
         group = root.get_command(ctx, name)
-        if isinstance(group, AdvisingGroup) and group.is_suggested:
+        if isinstance(group, SuggestingGroup) and group.is_suggested:
             yield from ((name, below) for below in group.list_commands(ctx))
 
 

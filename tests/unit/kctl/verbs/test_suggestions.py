@@ -6,7 +6,7 @@ import click
 import pytest
 
 from kctl.main import cli, main
-from kctl.verbs.lib.suggestions import HABITS, AdvisingGroup
+from kctl.verbs.lib.suggestions import HABITS, SuggestingGroup
 
 
 @pytest.fixture
@@ -51,7 +51,7 @@ def test_the_name_of_an_image_is_answered_with_commands_that_need_no_docker(said
 def test_every_command_group_gives_advice_for_a_wrong_word():
     context = click.Context(cli)
     commands = [cli.get_command(context, name) for name in cli.list_commands(context)]
-    assert [c.name for c in commands if isinstance(c, click.Group) and not isinstance(c, AdvisingGroup)] == []
+    assert [c.name for c in commands if isinstance(c, click.Group) and not isinstance(c, SuggestingGroup)] == []
 
 
 def test_the_advice_names_only_commands_that_exist():
