@@ -16,7 +16,8 @@ from kcore import imports
 with imports.quickly():
     import click
 
-    from kclient.blocking.errors import CommandError, ObjectFailures, Refused, Unreachable, UnsupportedUsage
+    from kclient.blocking.errors import CommandError, ObjectFailures, Unreachable, UnsupportedUsage, kubectl_text
+    from kclient.errors import ApiError
     from kcore import KUBERNETES, __version__, escaping, output
     from kcore.meta.gvk import BadNameError
     from kcore.terminal import Terminal
@@ -188,8 +189,8 @@ def _run(words: list[str], terminal: Terminal | None) -> int:
         return fail(with_advice(f'error: {e}', words))
     except UnsupportedUsage as e:
         return fail(with_advice(f'error: {e}. {UnsupportedUsage.ADVICE}', words), UnsupportedUsage.EXIT_CODE)
-    except Refused as e:
-        return fail(e.text())
+    except ApiError as e:
+        return fail(kubectl_text(e))
     except (Unreachable, ObjectFailures) as e:
         return fail(with_advice(str(e), words))
     except KeyboardInterrupt, click.Abort:

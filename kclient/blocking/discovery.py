@@ -7,8 +7,9 @@ category. Two requests in the aggregated form; a server without it is asked grou
 import contextlib
 from collections.abc import Iterable
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
 from kclient.blocking.http import Http
+from kclient.errors import ApiError
 from kcore.meta.discovery import AGGREGATED, ServedResource, parse_resources, parse_versions
 
 
@@ -49,6 +50,6 @@ def discover(http: Http) -> Catalog:
     found: list[ServedResource] = []
     for root in ('/api', '/apis'):
         for version in parse_versions(http.get(root, accept=AGGREGATED)):
-            with contextlib.suppress(Refused):  # an aggregated API that is down must not hide the others
+            with contextlib.suppress(ApiError):  # an aggregated API that is down must not hide the others
                 found += parse_resources(version, http.get(version.path)) if version.known is None else version.known
     return Catalog(found)

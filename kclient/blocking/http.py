@@ -44,7 +44,7 @@ JSON = 'application/json'
 class Http:
     """An HTTP client for one cluster.
 
-    Raises Refused for a status of 400 and above, Unreachable for no answer, and CommandError if an exec plugin fails.
+    Raises ApiError for a status of 400 and above, Unreachable for no answer, and CommandError if an exec plugin fails.
     """
 
     def __init__(self, config: ClientConfig, headers: Iterable[tuple[str, str]]) -> None:

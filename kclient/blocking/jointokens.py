@@ -12,9 +12,10 @@ import sys
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
 from kclient.blocking.grants import PUBLIC_INFO
 from kclient.blocking.http import Http
+from kclient.errors import ApiError
 from kcore.contracts.jointoken import SIGNATURE_PREFIX, detached_signature
 from kcore.env import Env
 from kcore.meta.objects import Obj
@@ -55,7 +56,7 @@ def token_secrets(http: Http) -> list[Obj]:
 
 
 def publish_cluster_info(http: Http, signers: Iterable[Obj] = ()) -> None:
-    """Write the cluster's current description to cluster-info. Raises CommandError, Refused.
+    """Write the cluster's current description to cluster-info. Raises CommandError, ApiError.
 
     signers: Secrets of tokens that sign in the same write, so that they work without a gap.
     """
@@ -91,7 +92,7 @@ def create_once(http: Http, path: str, obj: Obj) -> bool:
     """Create an object. Returns False if it exists already."""
     try:
         http.call('POST', path, None, obj)
-    except Refused as e:
+    except ApiError as e:
         if e.reason == 'AlreadyExists':
             return False
         print(f'error: {obj["kind"]} {obj["metadata"]["name"]} was not created', file=sys.stderr, flush=True)

@@ -12,7 +12,8 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import flags, threeway, writing
 from kctl.verbs.lib.making import LAST_APPLIED, annotated
@@ -81,7 +82,7 @@ def _server_side(session: Session, options: dict[str, Any], target: Target, obj:
     writer = Writer(session, options, manager)
     try:
         after = writer.patch(target.path, 'apply', obj, {}, force=force)
-    except Refused as e:
+    except ApiError as e:
         if e.reason != 'Conflict':
             raise
         raise CommandError(
@@ -131,19 +132,20 @@ def _client_side(session: Session, writer: Writer, target: Target, wanted: Obj) 
     for attempt in range(ATTEMPTS):
         try:
             live = session.http.get(target.path)
-        except Refused as e:
+        except ApiError as e:
             if e.code != 404:
                 raise
             try:
                 return 'created', writer.send('POST', resource.path(target.namespace), threeway.without_nulls(wanted))
-            except Refused as refusal:
-                raise Refused(refusal.status, target.doing('creating')) from None
+            except ApiError as refusal:
+                refusal.add_note(target.doing('creating'))
+                raise
         if not (attempt or writer.offline) and LAST_APPLIED not in (live['metadata'].get('annotations') or {}):
             warn(f'Warning: {target.label} was not made by `apply`, so this time no field is removed from it.')
         kind, change = difference(wanted, live)
         try:
             return ('configured', writer.patch(target.path, kind, change, live)) if change else ('unchanged', live)
-        except Refused as e:
+        except ApiError as e:
             if e.reason != 'Conflict' or attempt == ATTEMPTS - 1:
                 raise
     raise AssertionError('the last attempt returns or raises')

@@ -2,8 +2,9 @@
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
 from kclient.blocking.http import ANSWER_S
+from kclient.errors import ApiError
 from kcore.contracts import catchup
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 from kubeling.text.durations import parse_seconds
@@ -23,7 +24,7 @@ def command(session: Session, timeout: str) -> None:
         raise CommandError(f'--timeout must be positive, not {timeout}')
     try:
         session.http.wait_for(catchup.CAUGHT_UP_PATH, {'timeout': f'{timeout_s:f}s'}, within_s=timeout_s + ANSWER_S)
-    except Refused as e:
+    except ApiError as e:
         if e.code == 404:
             raise CommandError('this server cannot tell: it is not Kubeling') from None
         raise

@@ -205,12 +205,13 @@ def _start(
 
 def _url_of(example: str, layout: Layout) -> str:
     """The URL of an example's Service. Raises ClusterError."""
-    from kclient.blocking.errors import CommandError, Refused, Unreachable  # noqa: PLC0415 — as above
+    from kclient.blocking.errors import CommandError, Unreachable  # noqa: PLC0415 — as above
+    from kclient.errors import ApiError  # noqa: PLC0415
     from kctl.verbs import url  # noqa: PLC0415
 
     try:
         return url.of_example(layout.kubeconfig, example)
-    except (CommandError, Refused, Unreachable) as e:
+    except (CommandError, ApiError, Unreachable) as e:
         raise ClusterError(f'example {example} has no URL: {e}.') from e
 
 

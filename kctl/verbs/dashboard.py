@@ -7,7 +7,8 @@ from urllib.parse import urlencode
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore import imports
 from kctl.verbs.lib.session import Session, Verb, say, with_session
 
@@ -25,7 +26,7 @@ def command(session: Session, port: int | None, browser: bool) -> None:
 
     try:
         session.http.raw('GET', '/ui/')
-    except Refused as e:
+    except ApiError as e:
         raise CommandError(
             f"{session.http.server} serves no dashboard at /ui/, as only Kubeling's API server can: {e}"
         ) from None

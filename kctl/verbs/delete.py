@@ -6,7 +6,8 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.terminal import heed_hangup
@@ -137,7 +138,7 @@ def await_gone(session: Session, deleted: Sequence[tuple[Target, str]], deadline
 def _there(session: Session, target: Target, uid: str) -> bool:
     try:
         found = session.http.get(target.path)
-    except Refused as e:
+    except ApiError as e:
         if e.code in (403, 404):  # who may delete but not read has nothing to wait for
             return False
         raise

@@ -4,7 +4,7 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import Refused
+from kclient.errors import ApiError
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.describers import DESCRIBERS, GENERIC
@@ -37,7 +37,7 @@ def command(session: Session, **options: Any) -> None:
 def _by_prefix(session: Session, args: tuple[str, ...]) -> list[tuple[Target, Obj]]:
     """The objects whose names begin with NAME, when `describe TYPE NAME` has found none."""
     failures = list(session.failures)
-    if len(args) != 2 or '/' in args[0] or not all(isinstance(e, Refused) and e.code == 404 for e in failures):
+    if len(args) != 2 or '/' in args[0] or not all(isinstance(e, ApiError) and e.code == 404 for e in failures):
         return []
     found = [pair for pair in objects(session, {'args': args[:1]}, bare=True) if pair[0].name.startswith(args[1])]
     session.failures[:] = [] if found else failures

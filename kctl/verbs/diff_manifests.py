@@ -10,7 +10,8 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore.env import Env
 from kcore.meta.objects import Obj, annotations_of
 from kctl import printers
@@ -22,7 +23,7 @@ from kctl.verbs.lib.writing import Writer
 
 
 def compare(session: Session, options: dict[str, Any]) -> int:
-    """Print the differences, and return 1 if there are any. Raises CommandError, Refused."""
+    """Print the differences, and return 1 if there are any. Raises CommandError, ApiError."""
     if options['force_conflicts'] and not options['server_side']:
         raise CommandError('--force-conflicts only works with --server-side')
     manager = apply.SERVER_SIDE_MANAGER if options['server_side'] else apply.MANAGER
@@ -63,7 +64,7 @@ def _versions(
             return live, writer.patch(
                 target.path, kind, change | {'metadata': change.get('metadata', {}) | version}, {}
             )
-        except Refused as e:
+        except ApiError as e:
             if e.reason != 'Conflict' or not attempts_left:
                 raise
     raise AssertionError('the last attempt returns or raises')
@@ -72,7 +73,7 @@ def _versions(
 def _live(session: Session, target: Target) -> Obj:
     try:
         return session.http.get(target.path)
-    except Refused as e:
+    except ApiError as e:
         if e.code != 404:
             raise
         return {}

@@ -11,7 +11,8 @@ from typing import Any
 import click
 
 from kclient.blocking import manifests
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError, kubectl_text
+from kclient.errors import ApiError
 from kcore.env import Env
 from kcore.meta.equality import equal
 from kcore.meta.objects import Obj, uid_of
@@ -75,7 +76,7 @@ class Editing:
         self.has_unsaved_changes = False
 
     def run(self, text: bytes, *, has_comments: bool) -> None:
-        """Raises CommandError, Refused, Unreachable."""
+        """Raises CommandError, ApiError, Unreachable."""
         errors: list[str] = []
         while True:
             lines = '\n'.join([*HEADER, *errors, '']).split('\n') if has_comments else []
@@ -115,10 +116,10 @@ class Editing:
             below = self._options['subresource']
             try:
                 self._writer.patch(f'{target.path}/{below}' if below else target.path, kind, change, original)
-            except Refused as e:
+            except ApiError as e:
                 if e.reason not in ('Invalid', 'BadRequest'):
                     raise
-                errors.append(e.text())
+                errors.append(kubectl_text(e))
                 continue
             self._originals[uid_of(obj)] = target, obj
             say(f'{target.label} edited')

@@ -11,7 +11,8 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore.columns import Columns
 from kcore.env import Env
 from kcore.escaping import for_terminal
@@ -84,7 +85,7 @@ def _field_selector(session: Session, about: str) -> str:
 
 
 def _watched(session: Session, selection: Selection) -> Iterator[Obj]:
-    """The present Events, and then each new or repeated one. Raises Refused."""
+    """The present Events, and then each new or repeated one. Raises ApiError."""
     params = {'watch': 'true', 'fieldSelector': selection.fields, 'limit': str(PAGE)}
     silence_s = None
     if len(session.config.servers) > 1:  # only Kubeling's kubeconfigs name several
@@ -93,7 +94,7 @@ def _watched(session: Session, selection: Selection) -> Iterator[Obj]:
     for line in session.http.lines(EVENTS.path(selection.namespace), params, silence_s=silence_s):
         change = json.loads(line)
         if change['type'] == 'ERROR':
-            raise Refused(change['object'])
+            raise ApiError(change['object'])
         if change['type'] in ('ADDED', 'MODIFIED'):
             yield change['object']
 

@@ -9,7 +9,8 @@ from dataclasses import dataclass, replace
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused, UnsupportedUsage
+from kclient.blocking.errors import CommandError, UnsupportedUsage
+from kclient.errors import ApiError
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
 from kctl import printers
@@ -158,7 +159,7 @@ class Document:
 def _document(session: Session, resource: Resource) -> Document:
     try:
         body = session.http.get(f'/openapi/v3{resource.path().rpartition("/")[0]}')
-    except Refused as e:
+    except ApiError as e:
         if e.code == 404:
             raise CommandError(f'couldn\'t find resource for "{_named(resource)}"') from None
         raise

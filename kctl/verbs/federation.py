@@ -9,7 +9,8 @@ from functools import partial
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore import imports
 from kcore.columns import aligned
 from kcore.contracts.federation import BINDINGS, CLUSTER_OVERRIDES, CLUSTER_POLICIES, MEMBERS, OVERRIDES, POLICIES
@@ -104,7 +105,7 @@ def status(session: Session) -> None:
     """Show the members, and the copies of each template."""
     try:
         members = session.http.get(MEMBERS.path())['items']
-    except Refused as e:
+    except ApiError as e:
         if e.code != 404:
             raise
         raise CommandError('this cluster is not a hub; `kctl federation join CONTEXT` adds its first member') from None

@@ -8,7 +8,8 @@ from urllib.parse import parse_qs, unquote
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore.meta.objects import Obj
 from kctl import printers
 from kctl.verbs.lib import flags, targets
@@ -177,7 +178,7 @@ class Getting:
             kind = event['type']
             obj = event['object']
             if kind == 'ERROR':
-                raise Refused(obj)
+                raise ApiError(obj)
             if kind != 'BOOKMARK' and not (kind == 'ADDED' and obj['metadata'].get('resourceVersion') == seen):
                 self._show([obj], printer)
 

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from kclient.blocking.errors import CommandError, Refused, Unreachable
-from kclient.errors import ConfigError
+from kclient.blocking.errors import CommandError, Unreachable
+from kclient.errors import ApiError, ConfigError
 from kcore.contracts import registry
 from kcore.env import Env
 from kctl.verbs.image_nodes import Node, load_images, nodes_of
@@ -71,7 +71,7 @@ class Delivery:
         try:
             self._nodes = nodes_of(session, self._flags.nodes)
             own = _own_registry(session) if any(name.host.startswith('localhost:') for name in self.names) else ''
-        except (Unreachable, Refused) as e:
+        except (Unreachable, ApiError) as e:
             raise BuildError(f'{e}\nWith --no-load the build needs no cluster.') from None
         self._pushed = list(dict.fromkeys((*self._pushed, *(name for name in self.names if name.host == own))))
         self._loaded = [name for name in self.names if name.host != own]
@@ -184,7 +184,7 @@ def _own_registry(session: Session) -> str:
         found = session.http.get(
             f'/api/v1/namespaces/{registry.HOSTING_NAMESPACE}/configmaps/{registry.HOSTING_CONFIGMAP}'
         )
-    except Refused as e:
+    except ApiError as e:
         if e.code not in {403, 404}:
             raise
         return ''

@@ -9,8 +9,9 @@ from pathlib import Path
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused, Unreachable
+from kclient.blocking.errors import CommandError, Unreachable
 from kclient.blocking.http import Http
+from kclient.errors import ApiError
 from kcore.env import RealClock
 from kcore.escaping import raw
 from kcore.meta.gvk import checked_segment
@@ -66,7 +67,7 @@ def on_each(nodes: Sequence[Node], action: Callable[[Node], None]) -> int:
     for node in nodes:
         try:
             action(node)
-        except (ImageError, Refused, Unreachable) as e:
+        except (ImageError, ApiError, Unreachable) as e:
             warn(f'error: {node.name}: {e}')
             code = 1
     return code
@@ -142,7 +143,7 @@ def remove_image(image: str, nodes: Sequence[Node]) -> int:
         try:
             node.http.call('DELETE', node.path, {'image': image, 'dryRun': True})
             holders.append(node)
-        except Refused as e:
+        except ApiError as e:
             if e.code != 404:
                 raise
 

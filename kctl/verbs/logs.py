@@ -10,7 +10,8 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused, Unreachable
+from kclient.blocking.errors import CommandError, Unreachable, kubectl_text
+from kclient.errors import ApiError
 from kcore.env import RealClock
 from kcore.logql.model import LEVELS, LINES_MAX, NO_ANSWER, SECOND, format_nano, nanoseconds
 from kcore.meta.gvk import PODS
@@ -94,7 +95,7 @@ def command(session: Session, **options: Any) -> int:
     for pod, container in sources:
         try:
             _write(_read(session, pod, container, options, end=b'\n' if len(sources) > 1 else b''))
-        except Refused as e:
+        except ApiError as e:
             if not options['ignore_errors']:
                 raise
             say(f'error: {e}')
@@ -181,7 +182,7 @@ def _of_workload(session: Session, workload: Target) -> list[str]:
     if resource == 'jobs.batch':
         try:
             job = session.http.get(workload.path)
-        except Refused as e:
+        except ApiError as e:
             if e.code != 404:
                 raise
             return matchers_of(f'{JOB_NAME}={workload.name}')
@@ -209,7 +210,7 @@ def _period(options: dict[str, Any]) -> dict[str, str]:
 
 
 def _pods(session: Session, options: dict[str, Any]) -> list[Obj]:
-    """The pods that the command line selects. Raises CommandError, Refused."""
+    """The pods that the command line selects. Raises CommandError, ApiError."""
     args: Sequence[str] = options['args']
     if options['selector']:
         if args:
@@ -221,7 +222,7 @@ def _pods(session: Session, options: dict[str, Any]) -> list[Obj]:
     if '/' not in args[0]:
         try:
             return [session.http.get(PODS.path(session.namespace, args[0]))]
-        except Refused as e:
+        except ApiError as e:
             if e.code != 404:
                 raise
             raise CommandError(f'error from server (NotFound): {e} in namespace "{session.namespace}"') from None
@@ -284,8 +285,8 @@ def _follow_all(session: Session, sources: list[tuple[Obj, str]], options: dict[
         try:
             for piece in _read(session, pod, container, options, end=b'\n'):
                 pieces.put(piece)
-        except Refused as e:
-            failures.append(e.text())
+        except ApiError as e:
+            failures.append(kubectl_text(e))
         except Unreachable as e:
             failures.append(str(e))
         finally:

@@ -60,7 +60,7 @@ def command(session: Session, target: str, ports: tuple[str, ...], address: str)
 def _pod(session: Session, text: str) -> tuple[Obj, Obj | None]:
     """Return the pod that an argument selects, and the Service if the argument names one.
 
-    Raises CommandError, Refused.
+    Raises CommandError, ApiError.
     """
     from kctl.verbs.lib.workloads import for_connections, pods_of  # noqa: PLC0415 — a pod needs none of it
 

@@ -13,7 +13,8 @@ from urllib.parse import parse_qs, unquote
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore.meta.objects import Obj
 from kctl.verbs import delete
 from kctl.verbs.lib import flags, writing
@@ -100,7 +101,7 @@ def _recorded(obj: Obj, *, always: bool) -> Obj:
 def _with_version(session: Session, target: Target, obj: Obj) -> Obj:
     """The manifest with its own resourceVersion, or else with that of the live object, since many kinds need one."""
     if not obj['metadata'].get('resourceVersion'):
-        with suppress(Refused):  # the write gets the same refusal, unless only reading is forbidden
+        with suppress(ApiError):  # the write gets the same refusal, unless only reading is forbidden
             version = session.http.get(target.path)['metadata'].get('resourceVersion')
             return {**obj, 'metadata': {**obj['metadata'], 'resourceVersion': version}}
     return obj
@@ -123,7 +124,7 @@ def _recreate(
             try:
                 uid = delete.uid_in(session.http.call('DELETE', target.path, None, body))
                 say(delete.sentence(target, {**options, 'force': False}))
-            except Refused as e:
+            except ApiError as e:
                 if e.code != 404:
                     raise
             deleted.append((target, obj, uid))

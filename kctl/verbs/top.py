@@ -8,7 +8,8 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore.columns import aligned
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, status_of
@@ -99,14 +100,14 @@ def _pod_rows(item: Obj, use: Use, *, split: bool) -> list[list[str]]:
 
 
 def _ask(session: Session, path: str, name: str, selector: str) -> list[Obj]:
-    """Fetch metrics from metrics.k8s.io. Raises CommandError, Refused."""
+    """Fetch metrics from metrics.k8s.io. Raises CommandError, ApiError."""
     if name and selector:
         raise CommandError('only one of NAME or selector can be provided')
     try:
         if name:
             return [session.http.get(f'{path}/{name}')]
         found: list[Obj] = session.http.get(path, {'labelSelector': selector}).get('items') or []
-    except Refused as e:
+    except ApiError as e:
         if e.code == 404 and not name:
             raise CommandError('Metrics API not available') from None
         raise

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
 from kclient.blocking.http import ANSWER_S
+from kclient.errors import ApiError
 from kcore import ports
 from kcore.contracts import catchup
 from kcore.contracts.balancer import CONDITION, entries_of, served_port
@@ -47,13 +48,13 @@ def command(session: Session, target: str) -> None:
 
 
 def of_example(kubeconfig: Path, name: str) -> str:
-    """The URL of a Service in the namespace `default`. Raises CommandError, Refused."""
+    """The URL of a Service in the namespace `default`. Raises CommandError, ApiError."""
     with closing(Session(GlobalFlags(str(kubeconfig), namespace='default'))) as session:
         return urls(session, name)[0]
 
 
 def urls(session: Session, text: str) -> list[str]:
-    """The URLs of `KIND/NAME`, or of the Service with this name, once they work. Raises CommandError, Refused."""
+    """The URLs of `KIND/NAME`, or of the Service with this name, once they work. Raises CommandError, ApiError."""
     target = named(session, [text], default_kind='services')[0]
     if target.known.resource.kind not in {SERVICES.kind, INGRESSES.kind}:
         raise CommandError(f'{target.label} is neither a Service nor an Ingress; `kctl expose` creates a Service')
@@ -105,7 +106,7 @@ def _load_balancer_for(session: Session, target: Target, service: Obj, own: list
         raise CommandError(f'{target.label} has no selector; `kctl shell` reaches it')
     beside = Target(target.known, _name_beside(target.name), target.namespace)
     present = {}
-    with suppress(Refused):  # the apply below reports any other reason than its absence
+    with suppress(ApiError):  # the apply below reports any other reason than its absence
         present = session.http.get(beside.path)
     if present and (controller_of(present) or {}).get('name') != target.name:
         raise CommandError(f'{beside.label} exists, and does not belong to {target.label}')
@@ -182,7 +183,7 @@ def _of_ingress(session: Session, target: Target, layout: Layout) -> list[str]:
 def _built_in_addresses(session: Session) -> list[Obj]:
     try:
         return entries_of(session.http.get(SERVICES.path('kube-system', 'kubeling-ingress')))
-    except Refused as e:
+    except ApiError as e:
         if e.code != 404:
             raise
         return []

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused, Unreachable
+from kclient.blocking.errors import CommandError, Unreachable
+from kclient.errors import ApiError
 from kcore import imports
 from kcore.columns import aligned
 from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES, SNAPSHOTCONTENTS, claim_key, directory_of, format_size
@@ -115,7 +116,7 @@ def hint_at_start(kubeconfig: Path) -> str:
 
     Empty if its API does not answer, which is no reason for a start to fail.
     """
-    with closing(Session(GlobalFlags(str(kubeconfig)))) as session, suppress(Refused, Unreachable):
+    with closing(Session(GlobalFlags(str(kubeconfig)))) as session, suppress(ApiError, Unreachable):
         return default_class_hint(session)
     return ''
 
@@ -135,7 +136,7 @@ def default_class_hint(session: Session) -> str:
 def _list(session: Session, path: str) -> list[Obj]:
     try:
         return session.http.get(path).get('items') or []
-    except Refused as e:
+    except ApiError as e:
         if e.code != 404:  # its add-on is disabled
             raise
         return []

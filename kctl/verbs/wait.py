@@ -7,7 +7,8 @@ from typing import Any
 import click
 
 from kclient.blocking.conditions import parse_condition
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import flags, writing
@@ -71,7 +72,7 @@ def _found(
     """Find the objects to wait for. A missing one is fine for `delete`, and is waited for with `create`."""
     while True:
         found = objects(session, options)
-        others = [e for e in session.failures if not (isinstance(e, Refused) and e.code == 404)]
+        others = [e for e in session.failures if not (isinstance(e, ApiError) and e.code == 404)]
         awaited = 'create' in forms and not others and (bool(session.failures) or not found)
         if awaited or 'delete' in forms:
             session.failures[:] = others

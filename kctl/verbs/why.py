@@ -6,7 +6,8 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, deleting, is_pod_ready, status_of
 from kctl.verbs.lib import completing, flags
@@ -43,7 +44,7 @@ def _one(session: Session, args: tuple[str, ...]) -> Obj | None:
     """The explanation of one object; None if the argument is a type, and no pod has that name."""
     try:
         return ask(session, f'why{one_target(session, args).path}')
-    except Refused as e:
+    except ApiError as e:
         if e.code in {403, 404} and len(args) == 1 and all(_is_type(session, word) for word in args[0].split(',')):
             return None
         raise

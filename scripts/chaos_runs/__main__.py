@@ -31,7 +31,8 @@ import tempfile
 from collections.abc import Coroutine
 from pathlib import Path
 
-from kclient.blocking.errors import CommandError, Refused, Unreachable
+from kclient.blocking.errors import CommandError, Unreachable
+from kclient.errors import ApiError
 from kcore import log, tasks
 from kcore.env import Env
 from kstore.errors import StoreError
@@ -194,7 +195,7 @@ def main() -> int:
     except MemberDied as e:
         print(e, failed, sep='\n')
         return 1
-    except (SetupError, LabError, Refused, Unreachable) as e:
+    except (SetupError, LabError, ApiError, Unreachable) as e:
         print(f'chaos: {e}', file=sys.stderr)
         print(failed)
         return 2

@@ -145,7 +145,7 @@ def must(failure: str) -> None:
 
 
 def run(directory: Path, stores: int, seconds: float, seed: int, only: str, *, api_processes: int) -> Report:
-    """Inflict faults on a whole cluster, and check its contents after each. Raises LabError, Refused, Unreachable."""
+    """Inflict faults on a whole cluster, and check its contents after each. Raises LabError, ApiError, Unreachable."""
     rng = random.Random(seed)
     struck = Counter[str]()
     began = time.monotonic()

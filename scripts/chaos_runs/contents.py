@@ -7,8 +7,9 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.errors import Unreachable
 from kclient.blocking.http import Http
+from kclient.errors import ApiError
 from scripts.lab.cluster import until
 from scripts.lab.machines import LabError
 from tests.support.registry.content import Content, Entry
@@ -100,7 +101,7 @@ class Contents:
                 kind, field = ('secrets', 'stringData') if self._writes % 2 else ('configmaps', 'data')
                 try:
                     api.call('POST', f'{CORE}/{kind}', body={'metadata': {'name': name}, field: {'v': _value(name)}})
-                except Refused as e:
+                except ApiError as e:
                     if e.code < 500:
                         raise
                 else:

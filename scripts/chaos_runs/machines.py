@@ -15,7 +15,8 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.errors import Unreachable
+from kclient.errors import ApiError
 from kubeling.chaos.report import Report
 from scripts.chaos_runs import clock
 from scripts.lab import guard
@@ -59,8 +60,8 @@ class Writer:
                 name = f'write-{len(self.acknowledged)}'
                 try:
                     api.call('POST', CONFIGMAPS, body={'metadata': {'name': name}})
-                except (Unreachable, Refused, OSError) as e:
-                    if not isinstance(e, Refused) or e.code >= 500:
+                except (Unreachable, ApiError, OSError) as e:
+                    if not isinstance(e, ApiError) or e.code >= 500:
                         self.retries += 1
                         continue
                     if e.reason != 'AlreadyExists':  # else the previous attempt had arrived

@@ -4,7 +4,8 @@ import re
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError, kubectl_text
+from kclient.errors import ApiError
 from kcore.meta.objects import Obj
 from kctl.verbs.create.form import one_name
 from kctl.verbs.lib.session import Session, Verb, with_session
@@ -29,7 +30,7 @@ def command(session: Session, args: tuple[str, ...], groups: tuple[str, ...], la
 def _create_user(session: Session, name: str, groups: tuple[str, ...], lasts: str) -> bytes:
     """Create a user and return the kubeconfig.
 
-    Raises CommandError, and Refused if the caller may not approve requests.
+    Raises CommandError, and ApiError if the caller may not approve requests.
     """
     from kclient import certificates  # noqa: PLC0415 — takes `cryptography` in
     from kubeling.cluster.pki.credentials import CONTEXT_ALIAS, kubeconfig  # noqa: PLC0415
@@ -69,8 +70,8 @@ def _approve(session: Session, target: Target, csr: Obj, user: str) -> None:
             None,
             {**csr, 'status': {'conditions': [condition]}},
         )
-    except Refused as e:
-        raise CommandError(f'the certificate of {user} may not be approved by you: {e.text()}') from e
+    except ApiError as e:
+        raise CommandError(f'the certificate of {user} may not be approved by you: {kubectl_text(e)}') from e
 
 
 def _signed(session: Session, target: Target) -> bytes:

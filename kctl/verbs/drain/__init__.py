@@ -10,7 +10,8 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError, ObjectFailures, Refused
+from kclient.blocking.errors import CommandError, ObjectFailures
+from kclient.errors import ApiError
 from kcore.env import Env
 from kcore.meta.selectors import SelectorError, parse_label_selector
 from kctl.verbs import cordon
@@ -55,7 +56,7 @@ def command(session: Session, **options: Any) -> None:
     for node in nodes:
         try:
             problems = _drain(session, node, options, timeout_s)
-        except Refused as e:
+        except ApiError as e:
             problems = [e]
         if problems:
             failed[node] = problems

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Literal
 
-from kclient.blocking.errors import Refused
+from kclient.errors import ApiError
 from kcontrol.kinds import DAEMONSETS
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.times import parse_time
@@ -67,7 +67,7 @@ def _verdict(http: Http, pod: Obj, options: Options) -> Verdict:
     if controller and not has_ended and (controller['apiVersion'], controller['kind']) == ('apps/v1', 'DaemonSet'):
         try:
             http.get(DAEMONSETS.object_path(meta['namespace'], controller['name']))
-        except Refused as e:
+        except ApiError as e:
             if not (e.code == 404 and options['force']):
                 return 'refuse', str(e)
         else:

@@ -11,7 +11,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore.env import Clock
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
@@ -77,7 +78,7 @@ class Removal:
                 try:
                     if one.due <= self._clock.monotonic():
                         self._step(one)
-                except Refused as e:
+                except ApiError as e:
                     failures[one.namespace, one.name] = one.failure(e)
                     one.is_over = True
             if pending := [one for one in pending if not one.is_over]:
@@ -86,7 +87,7 @@ class Removal:
         return failures | {(one.namespace, one.name): one.failure(late) for one in pending}
 
     def _step(self, one: _Departure) -> None:
-        """Ask for a pod's removal, or look whether it is gone. Raises Refused."""
+        """Ask for a pod's removal, or look whether it is gone. Raises ApiError."""
         is_first = one.due == -math.inf
         # Before a repeated eviction too: one of a successor would fail, but only after it has used up the budget.
         if not is_first and self._is_over(one):
@@ -99,7 +100,7 @@ class Removal:
             one.due = self._clock.monotonic() + (0 if one.is_ending else RETRY_S)
 
     def _is_over(self, one: _Departure) -> bool:
-        """Whether a pod is gone or overdue, which is then reported. Raises Refused."""
+        """Whether a pod is gone or overdue, which is then reported. Raises ApiError."""
         live = self._live(one)
         if live is None:
             done = 'deleted' if self._options['disable_eviction'] else 'evicted'
@@ -113,20 +114,20 @@ class Removal:
         return False
 
     def _live(self, one: _Departure) -> Obj | None:
-        """The pod as it is now; None if it is gone, also if another has its name. Raises Refused."""
+        """The pod as it is now; None if it is gone, also if another has its name. Raises ApiError."""
         try:
             live = self._http.get(one.path)
-        except Refused as e:
+        except ApiError as e:
             if e.code == 404:
                 return None
             raise
         return live if live['metadata']['uid'] == one.pod['metadata']['uid'] else None
 
     def _ask(self, one: _Departure) -> bool:
-        """Ask for a pod's removal. Returns False if that must be repeated later. Raises Refused."""
+        """Ask for a pod's removal. Returns False if that must be repeated later. Raises ApiError."""
         try:
             self._send(one)
-        except Refused as e:
+        except ApiError as e:
             if e.code == 404 or (e.code == 409 and self._live(one) is None):
                 return True
             causes = (e.status.get('details') or {}).get('causes') or ()

@@ -18,7 +18,7 @@ from kctl.verbs.lib.watching import states
 
 
 def follow(session: Session, pod: Obj, options: dict[str, Any], timeout_s: float) -> int:
-    """Attach to a new pod until its program ends. Returns the exit code. Raises CommandError, Refused."""
+    """Attach to a new pod until its program ends. Returns the exit code. Raises CommandError, ApiError."""
     with imports.quickly():
         import aiohttp  # noqa: F401, PLC0415 — while the pod starts, so that little lies between its log and the stream
 

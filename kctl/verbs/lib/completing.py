@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Protocol
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused, Unreachable
+from kclient.blocking.errors import CommandError, Unreachable
+from kclient.errors import ApiError
 from kcore.meta.gvk import BadNameError
 
 if TYPE_CHECKING:
@@ -121,6 +122,6 @@ def _names(session: CompletionSession, kind: str) -> list[str]:
 
 def _offers(ctx: click.Context, start: str, find: Callable[[CompletionSession], Iterable[str]]) -> list[str]:
     session: CompletionSession = ctx.meta[OPEN_SESSION](ctx)
-    with closing(session), suppress(CommandError, Refused, Unreachable, BadNameError):
+    with closing(session), suppress(CommandError, ApiError, Unreachable, BadNameError):
         return sorted(word for word in find(session) if word.startswith(start))
     return []

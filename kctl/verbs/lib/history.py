@@ -9,7 +9,8 @@ from typing import Any
 
 import click
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore.escaping import for_terminal
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_micro
@@ -50,7 +51,7 @@ def one_target(session: Session, args: Sequence[str]) -> Target:
 def ask(session: Session, route: str, params: Mapping[str, Any] | None = None) -> Obj:
     try:
         return session.http.get(f'/kubeling/{route}', params)
-    except Refused as e:
+    except ApiError as e:
         if e.code in (403, 404) and not e.status.get('details'):  # about the path, and not about an object
             raise CommandError(f'{NO_HISTORY} ({e})') from None
         raise

@@ -13,7 +13,8 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore.logql.model import API, CUT, LEVEL, LEVELS, LINES_MAX, pod_label_name
 from kcore.meta import selectors
 from kcore.meta.objects import Obj
@@ -80,14 +81,14 @@ def _log_store() -> Iterator[None]:
     """Explain the answer of a server that lacks the routes of the log store."""
     try:
         yield
-    except Refused as e:
+    except ApiError as e:
         if e.code == 404:
             raise CommandError("this server cannot search logs: that needs Kubeling's own API server") from None
         raise
 
 
 class LogSearch:
-    """One search in the log store. Its methods raise CommandError, Refused, Unreachable."""
+    """One search in the log store. Its methods raise CommandError, ApiError, Unreachable."""
 
     def __init__(self, session: Session, params: Mapping[str, Any]) -> None:
         self._http = session.http

@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from kclient.blocking.errors import CommandError, ObjectFailures, Refused
+from kclient.blocking.errors import CommandError, ObjectFailures
+from kclient.errors import ApiError
 from kcore.counts import counted
 from kcore.meta.gvk import BadNameError
 from kcore.meta.objects import Obj
@@ -172,9 +173,10 @@ class Session:
         """Note a failure with one object, so that the command goes on with the next."""
         try:
             yield
-        except Refused as e:
+        except ApiError as e:
             if not (missing_ok and e.code == 404):
-                self.failures.append(Refused(e.status, e.doing or doing))
+                e.add_note(doing)
+                self.failures.append(e)
         except (CommandError, BadNameError) as e:
             self.failures.append(e)
 

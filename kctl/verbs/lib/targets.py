@@ -9,7 +9,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError
+from kclient.errors import ApiError
 from kcore.meta.discovery import ServedResource
 from kcore.meta.gvk import NAMESPACES, Resource, checked_segment
 from kcore.meta.objects import Obj
@@ -64,7 +65,7 @@ class Selection:
     fields: str = ''
 
     def pages(self, session: Session, params: Options | None = None, **how: str) -> Iterator[Obj]:
-        """List the selected objects, and yield each page of the list. Raises Refused."""
+        """List the selected objects, and yield each page of the list. Raises ApiError."""
         asked = {'labelSelector': self.labels, 'fieldSelector': self.fields, 'limit': PAGE, **(params or {})}
         while True:
             page = session.http.get(self.known.resource.path(self.namespace), asked, **how)
@@ -148,15 +149,15 @@ def objects(session: Session, options: Options, *, bare: bool = False, read: boo
 
 
 def fetch(session: Session, target: Target, below: str = '', params: Options | None = None, **how: str) -> Obj:
-    """One object, or a subresource of it. Raises Refused, which names the namespace if it is that which is missing."""
+    """One object, or a subresource of it. Raises ApiError, which names the namespace if it is that which is missing."""
     try:
         return session.http.get(target.path + (f'/{below}' if below else ''), params, **how)
-    except Refused as missing:
+    except ApiError as missing:
         if missing.code != 404 or not target.namespace:
             raise
         try:
             session.http.get(NAMESPACES.object_path(None, target.namespace))
-        except Refused as e:
+        except ApiError as e:
             if e.code == 404:
                 raise
         raise

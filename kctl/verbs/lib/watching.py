@@ -7,7 +7,8 @@ import threading
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.errors import Unreachable
+from kclient.errors import ApiError
 from kcore.env import Env
 from kcore.meta.objects import Obj
 
@@ -51,5 +52,5 @@ def states(session: Session, target: Target, timeout_s: float | None) -> Iterato
                     break
                 if event['type'] != 'BOOKMARK':
                     yield None if event['type'] == 'DELETED' else event['object']
-        except Refused, Unreachable:
+        except ApiError, Unreachable:
             threading.Event().wait(RETRY_S)

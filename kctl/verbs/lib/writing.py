@@ -79,7 +79,7 @@ class Writer:
         return obj if self.offline else self._session.http.call(method, path, self._params, obj)
 
     def patch(self, path: str, kind: str, patch: Any, unpatched: Obj, **params: str) -> Obj:
-        """The patched object; offline, the patch is applied here. Raises CommandError, Refused."""
+        """The patched object; offline, the patch is applied here. Raises CommandError, ApiError."""
         if self.offline:
             return patched(unpatched, kind, patch)
         headers = {'Content-Type': PATCH_TYPES[kind]}

@@ -88,7 +88,7 @@ def _parse(changes: list[str]) -> tuple[list[Obj], set[str]]:
 
 
 def _from_object(session: Session, options: dict[str, Any]) -> Iterator[Obj]:
-    """A variable for each key of the ConfigMap or Secret of --from. Raises CommandError, Refused."""
+    """A variable for each key of the ConfigMap or Secret of --from. Raises CommandError, ApiError."""
     [target] = targets.named(session, [options['source']])
     source = targets.fetch(session, target)
     if source['kind'] not in REFERENCES:

@@ -7,9 +7,10 @@ only writes files, in an order that makes each certificate trusted before it is 
 
 from collections.abc import Iterator
 
-from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.errors import Unreachable
 from kclient.blocking.http import http_for_command
 from kclient.blocking.jointokens import CLUSTER_INFO_PATH, publish_cluster_info, token_secrets
+from kclient.errors import ApiError
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kubeling.cluster.directory import supervisors
@@ -45,7 +46,7 @@ def _tell_nodes(layout: Layout, env: Env) -> Iterator[str]:
         yield 'Nodes that joined by a token follow within 10 minutes.'
     except Unreachable:
         yield 'The cluster does not run; after its start, `kctl token create` tells joined nodes of the new CA.'
-    except Refused as e:
+    except ApiError as e:
         if e.code != 404:
             raise
     finally:

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from kclient.blocking.discovery import discover
-from kclient.blocking.errors import Refused
 from kclient.blocking.http import Http
+from kclient.errors import ApiError
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.objects import Obj
@@ -115,7 +115,7 @@ class _Server:
         resource = self._catalog.find_kind(patch['apiVersion'], patch['kind']).resource
         path = resource.path(namespace, patch['metadata']['name'])
         # Some patches are invalid, or cause warnings. Both programs' objects get the same answer.
-        with suppress(Refused), redirect_stderr(io.StringIO()):
+        with suppress(ApiError), redirect_stderr(io.StringIO()):
             self._http.call('PATCH', path, None, patch, {'Content-Type': f'application/{kind}-patch+json'})
 
     def _stored(self, namespace: str, manifests: Sequence[Obj]) -> dict[str, Obj]:

@@ -9,7 +9,7 @@ import shutil
 
 import pytest
 
-from kclient.blocking.errors import Refused
+from kclient.errors import ApiError
 from kcore.env import Env
 from kubeling.cluster.machines.plan import load_machine
 from scripts.lab.cluster import until
@@ -565,7 +565,7 @@ def test_a_server_at_its_quota_names_both_remedies_and_is_ready_after_deletions(
         c.switch_on(km1)
         c.ready(km1)
         large = {'metadata': {'generateName': 'large-', 'labels': {'large': ''}}, 'data': {'x': 'x' * 600_000}}
-        with c.api(km1) as api, pytest.raises(Refused, match=r'space|quota'):
+        with c.api(km1) as api, pytest.raises(ApiError, match=r'space|quota'):
             until('a refusal', lambda: not api.call('POST', CONFIGMAPS, body=large))
         c.stop(km1)
         c.switch_on(km1)

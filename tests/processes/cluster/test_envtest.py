@@ -17,8 +17,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kclient.blocking.errors import Refused
 from kclient.blocking.http import Http
+from kclient.errors import ApiError
 from kclient.kubeconfig import ClientConfig
 from scripts.lab.waiting import until_sync
 from tests.support.certificates import Authority, pem
@@ -133,7 +133,7 @@ def test_a_suite_gets_a_bare_api_server_of_its_release(tmp_path):
     with suite.etcd(), suite.server() as admin, suite.user('guest') as guest:
         assert admin.get('/version')['minor'] == '34'
         assert admin.get('/api/v1/namespaces/default/services/kubernetes')['spec']['clusterIP'] == '10.0.0.1'
-        with pytest.raises(Refused, match='User "guest" cannot list'):
+        with pytest.raises(ApiError, match='User "guest" cannot list'):
             guest.get('/api/v1/pods')
         admin.call('POST', '/api/v1/namespaces', body={'metadata': {'name': 'suite'}})
         admin.call('POST', f'{NAMESPACE}/pods', body={**TEMPLATE, 'metadata': {'name': 'no-account'}})

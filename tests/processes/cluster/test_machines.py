@@ -14,7 +14,8 @@ from functools import partial
 import psutil
 import pytest
 
-from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.errors import Unreachable
+from kclient.errors import ApiError
 from kcore import __version__
 from kcore.features.gates import DEFAULT
 from kcore.meta.objects import deleting, is_pod_ready, name_of
@@ -112,7 +113,7 @@ class Session(LabCluster):
         """Name → node of the pods that serve; none during a failover."""
         try:
             pods = self.call(server, 'GET', PODS, labelSelector=f'app={app}')['items']
-        except Refused, Unreachable:
+        except ApiError, Unreachable:
             return {}
         return {name_of(p): p['spec']['nodeName'] for p in pods if is_pod_ready(p) and not deleting(p)}
 

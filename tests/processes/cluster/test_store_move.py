@@ -8,8 +8,9 @@ import sys
 
 import pytest
 
-from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.errors import Unreachable
 from kclient.blocking.http import Http
+from kclient.errors import ApiError
 from kclient.kubeconfig import load
 from kcore.env import Env
 from scripts.chaos_runs.machines import meanwhile
@@ -51,7 +52,7 @@ def test_moving_the_store_loses_no_write_and_restarts_no_pod(urls, new_cluster):
         names = (f'w{n}' for n in itertools.count())
         with contextlib.closing(Http(load(cluster.data / 'kubeconfig', Env.real()), ())) as api:
             while not done.wait(0.05):
-                with contextlib.suppress(Refused, Unreachable):
+                with contextlib.suppress(ApiError, Unreachable):
                     made = api.call('POST', MAPS, body={'metadata': {'name': next(names)}})['metadata']
                     written[made['uid']] = int(made['resourceVersion'])
 

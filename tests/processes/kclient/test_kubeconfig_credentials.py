@@ -11,9 +11,9 @@ import pytest
 from cryptography import x509
 
 from kclient.api import Client
-from kclient.blocking.errors import CommandError, Refused, Unreachable
+from kclient.blocking.errors import CommandError, Unreachable
 from kclient.blocking.http import Http
-from kclient.errors import Unauthorized, Unavailable
+from kclient.errors import ApiError, Unauthorized, Unavailable
 from kclient.kubeconfig import ClientConfig, load
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES
@@ -238,7 +238,7 @@ async def test_a_refused_request_is_repeated_with_the_plugins_next_credential(gi
 @for_each_client
 async def test_a_second_refusal_is_final(giving, server, ask):
     server.revoked = {'a', 'b'}
-    with pytest.raises((Refused, Unauthorized)):
+    with pytest.raises((ApiError, Unauthorized)):
         await ask(giving(a=None, b=None, c=None), 1)
     assert server.callers == ['a', 'b']
 

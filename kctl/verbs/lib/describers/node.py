@@ -1,6 +1,6 @@
 """The description of a Node: conditions, capacity, and how much of it the pods take."""
 
-from kclient.blocking.errors import Refused
+from kclient.errors import ApiError
 from kcore.meta.gvk import LEASES, PODS
 from kcore.meta.objects import Obj, spec_of, status_of
 from kcore.meta.podresources import Side, in_integers, pod_total
@@ -66,7 +66,7 @@ def _lease(session: Session, name: str, page: Page) -> None:
     page.line('Lease:')
     try:
         spec = spec_of(session.http.get(LEASES.path('kube-node-lease', name)))
-    except Refused as e:
+    except ApiError as e:
         page.line(f'Failed to get lease: {e}', 1)
         return
     page.field('HolderIdentity', spec.get('holderIdentity') or '<unset>', 1)

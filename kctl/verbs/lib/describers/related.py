@@ -1,6 +1,6 @@
 """Fetches the related objects that `kctl describe` shows, such as events and pods."""
 
-from kclient.blocking.errors import Refused
+from kclient.errors import ApiError
 from kcore.meta import selectors
 from kcore.meta.gvk import EVENTS, PODS, Resource
 from kcore.meta.objects import Obj
@@ -31,7 +31,7 @@ def _events(session: Session, namespace: str | None, where: dict[str, str]) -> l
     selector = ','.join(f'{k}={v}' for k, v in where.items())
     try:
         body = session.http.get(EVENTS.path(namespace), {'fieldSelector': selector, 'limit': 500})
-    except Refused:
+    except ApiError:
         return []
     return body.get('items') or []
 
@@ -40,7 +40,7 @@ def listed(session: Session, r: Resource, namespace: str | None, **selector: str
     """Objects of `r`; none when they may not be read."""
     try:
         return session.http.get(r.path(namespace), selector).get('items') or []
-    except Refused:
+    except ApiError:
         return []
 
 

@@ -8,8 +8,9 @@ import copy
 
 import orjson
 
-from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.errors import Unreachable
 from kclient.blocking.http import Http
+from kclient.errors import ApiError
 from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED_STORE, STORE_KEY, store_of_node
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMES
 from kcore.meta.objects import Obj, get_path, labels_of, name_of, uid_of
@@ -62,7 +63,7 @@ def _recreate(http: Http, old: Obj, store: str) -> None:
         if _read(http, path):
             http.call('PATCH', path, body={'metadata': {'uid': uid_of(old), 'finalizers': None}}, headers=MERGE)
         http.call('POST', PERSISTENTVOLUMES.path(), body=new)
-    except (Refused, Unreachable) as e:
+    except (ApiError, Unreachable) as e:
         raise ClusterError(
             f'the data are restored, but their PersistentVolume was not replaced: {e}\n'
             f'Repeat this command. If `kctl get pv {name_of(old)}` finds none, first create it from this line:\n'
@@ -78,7 +79,7 @@ def _persistent(http: Http, volume: Volume) -> Obj:
 def _read(http: Http, path: str) -> Obj:
     try:
         return http.get(path)
-    except Refused as e:
+    except ApiError as e:
         if e.code != 404:
             raise
         return {}

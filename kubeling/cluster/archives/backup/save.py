@@ -5,8 +5,9 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.errors import Unreachable
 from kclient.blocking.http import Http
+from kclient.errors import ApiError
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.env.disk import read_text
@@ -91,7 +92,7 @@ def _save_volumes(layout: Layout, writer: Writer, env: Env) -> Saved:
     with closing(Http(load(layout.kubeconfig, env), ())) as http:
         try:
             fleet = Fleet(http)
-        except (Refused, Unreachable) as e:
+        except (ApiError, Unreachable) as e:
             return Saved(missing=[f'No volume is in the backup, because the API did not list them: {e}'])
         outcomes = fleet.save(list(fleet.volumes.values()), writer)
         for volume in fleet.volumes.values():

@@ -6,8 +6,9 @@ from typing import Protocol
 import orjson
 from pydantic import BaseModel, Field, NonNegativeInt, ValidationError
 
-from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.errors import Unreachable
 from kclient.blocking.http import Http
+from kclient.errors import ApiError
 from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED_STORE, claim_key, directory_of, store_of, store_of_node
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMES, Resource
 from kcore.meta.objects import Obj, condition_is, deleting, name_of, status_of
@@ -57,7 +58,7 @@ class Sink(Protocol):
 
 
 class Fleet:
-    """The volumes of a running cluster, and its nodes. Raises Refused, Unreachable."""
+    """The volumes of a running cluster, and its nodes. Raises ApiError, Unreachable."""
 
     def __init__(self, http: Http) -> None:
         self._http = http
@@ -96,7 +97,7 @@ class Fleet:
     def _list(self, resource: Resource) -> list[Obj]:
         try:
             return self._http.get(resource.path()).get('items') or []
-        except Refused as e:
+        except ApiError as e:
             if e.code != 404:  # its add-on is disabled
                 raise
             return []
@@ -116,14 +117,14 @@ class Fleet:
                         for name, outcome in self._export(node, dict(waiting), writer):
                             outcomes[name] = _told_by(node, outcome)
                             del waiting[name]
-                    except (Refused, Unreachable) as e:
+                    except (ApiError, Unreachable) as e:
                         self._give_up(node, e)
                 error = self._silent.get(node, error)
             outcomes |= {name: {'error': error} for name in waiting}
         return outcomes
 
     def _export(self, node: str, volumes: dict[str, Volume], writer: Sink) -> Iterator[tuple[str, Obj]]:
-        """Write each volume that the node sends, and yield its name and outcome. Raises Refused, Unreachable."""
+        """Write each volume that the node sends, and yield its name and outcome. Raises ApiError, Unreachable."""
         frames = self._post(node, 'export', {}, orjson.dumps(list(volumes)))
         while volumes:
             name = _next_name(frames)
@@ -135,8 +136,8 @@ class Fleet:
         """Whether the volume is known to have been deleted since it was listed."""
         try:
             return not has_data(self._http.get(LOCALVOLUMES.path(name=volume.name)))
-        except (Refused, Unreachable) as e:
-            return isinstance(e, Refused) and e.code == 404
+        except (ApiError, Unreachable) as e:
+            return isinstance(e, ApiError) and e.code == 404
 
     def replace(self, volume: Volume, archive: Iterator[bytes]) -> Obj:
         """Send an archive to a node to replace the volume's data, and return the outcome. Raises ClusterError."""
@@ -144,7 +145,7 @@ class Fleet:
         try:
             frames = self._post(node, f'{volume.name}/import', {'size': volume.size}, archive)
             outcome = _told_by(node, _until_result(frames, len))
-        except (Refused, Unreachable) as e:
+        except (ApiError, Unreachable) as e:
             outcome = {'error': self._give_up(node, e)}
         if 'error' in outcome:
             raise ClusterError(f'{volume} was not restored: {outcome["error"]}.')
@@ -161,7 +162,7 @@ class Fleet:
             ):
                 try:
                     images = self._http.get(f'{NODES.path(name=name)}/proxy/images')['items']
-                except Refused, Unreachable:
+                except ApiError, Unreachable:
                     continue
                 names.update(tag for image in images if image['pinned'] for tag in image['tags'])
         return sorted(names)
@@ -170,7 +171,7 @@ class Fleet:
         url = f'{NODES.path(name=node)}/proxy/volumes/{path}'
         return _frames(self._http.stream(url, query, body=body, silence_s=SILENCE_S))
 
-    def _give_up(self, node: str, error: Refused | Unreachable) -> str:
+    def _give_up(self, node: str, error: ApiError | Unreachable) -> str:
         """Note that a node does not answer, and return the reason."""
         self._silent[node] = f'node {node}: {error}'
         return self._silent[node]
@@ -217,7 +218,7 @@ def _write_part(volume: Volume, frames: Frames, writer: Sink) -> Obj:
     writer.begin({'kind': 'volume', **volume.model_dump()})
     try:
         outcome = _until_result(frames, writer.write)
-    except (Refused, Unreachable) as e:
+    except (ApiError, Unreachable) as e:
         writer.end({'error': str(e)})
         raise
     writer.end(outcome)

@@ -16,8 +16,9 @@ from kapi.storage.base import Storage
 from kapi.storage.cache import REGISTRY
 from kapi.storage.compression import expanded
 from kapi.storage.encryption import with_encryption
-from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.errors import Unreachable
 from kclient.blocking.http import Http
+from kclient.errors import ApiError
 from kclient.kubeconfig import load
 from kcore import __version__
 from kcore.contracts.federation import NAMESPACE as HUB
@@ -192,7 +193,7 @@ class _Saving:
         try:
             with contextlib.closing(Http(load(self.layout.kubeconfig, self.env), ())) as http:
                 yield Fleet(http)
-        except (Refused, Unreachable) as e:
+        except (ApiError, Unreachable) as e:
             raise ClusterError(f'the API does not list the volumes of the other machines: {e}.') from e
 
     def _ids(self) -> UserIdMode | None:

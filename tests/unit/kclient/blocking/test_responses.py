@@ -5,8 +5,9 @@ from contextlib import closing
 
 import pytest
 
-from kclient.blocking.errors import Refused, error_of_response
+from kclient.blocking.errors import error_of_response, kubectl_text
 from kclient.blocking.http import Http
+from kclient.errors import ApiError
 from kclient.kubeconfig import ClientConfig
 from tests.support.servers import serving
 
@@ -49,7 +50,7 @@ def test_a_query_has_gos_word_for_true_and_leaves_out_what_is_unset(web):
 def test_a_status_is_a_refusal_from_400_on(web, ask):
     ask(web, '/399')
     for code in (400, 500):
-        with pytest.raises(Refused) as raised:
+        with pytest.raises(ApiError) as raised:
             ask(web, f'/{code}')
         assert raised.value.code == code
 
@@ -58,4 +59,4 @@ def test_a_status_is_a_refusal_from_400_on(web, ask):
     ('body', 'message'), [(b' no upstream\n', 'no upstream'), (b'[]', '[]'), (b'\n', 'Bad Gateway')]
 )
 def test_a_failure_without_a_status_is_told_by_its_body_or_else_by_its_code(body, message):
-    assert error_of_response(502, body).text() == f'Error from server: {message}'
+    assert kubectl_text(error_of_response(502, body)) == f'Error from server: {message}'

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kclient.blocking.errors import Refused
+from kclient.errors import ApiError
 from kctl.verbs.drain.removal import Removal
 
 OPTIONS = {'disable_eviction': False, 'dry_run': 'none', 'grace_period': -1, 'overdue_s': 0}
@@ -30,15 +30,15 @@ class Server:
     def get(self, path):
         if found := self.pods.get(path.rpartition('/')[2]):
             return found
-        raise Refused({'code': 404})
+        raise ApiError({'code': 404})
 
     def stream(self, path, body):
         name = body['metadata']['name']
         self.evictions.append((self.now, name))
         if body['deleteOptions'].get('preconditions', {}).get('uid') not in (None, self.pods[name]['metadata']['uid']):
-            raise Refused({'code': 409})
+            raise ApiError({'code': 409})
         if self.refusals[name]:
-            raise Refused(self.refusals[name].pop(0))
+            raise ApiError(self.refusals[name].pop(0))
         del self.pods[name]
         yield b'{}'
 

@@ -3,7 +3,8 @@
 import pytest
 import yaml
 
-from kclient.blocking.errors import CommandError, Refused
+from kclient.blocking.errors import CommandError, kubectl_text
+from kclient.errors import ApiError
 from kcore.columns import aligned
 from kctl import printers
 from kctl.verbs.lib.describers.generic import words
@@ -84,7 +85,7 @@ def test_a_wrong_duration_is_an_error(text):
     ],
 )  # fmt: skip
 def test_an_api_error_is_printed_as_kubectl_prints_it(status, text):
-    assert Refused(status).text() == text
+    assert kubectl_text(ApiError(status)) == text
 
 
 def test_a_column_without_a_value_is_empty():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from kclient.blocking.errors import Refused
+from kclient.errors import ApiError
 from kcore.contracts.localvolumes import LOCALVOLUMES, SNAPSHOTCONTENTS
 from kcore.meta.gvk import PERSISTENTVOLUMES
 from kctl.main import main
@@ -23,7 +23,7 @@ class Api:
     def get(self, path):
         items = self.lists.get(path, [])
         if isinstance(items, int):
-            raise Refused({'code': items})
+            raise ApiError({'code': items})
         return self.objects.get(path, {'items': items})
 
     def call(self, method, path, *, body, headers):

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import psutil
 
-from kclient.blocking.errors import Refused, Unreachable
+from kclient.blocking.errors import Unreachable
+from kclient.errors import ApiError
 from kcore.env import Env
 from kcore.meta.objects import name_of
 from kcore.statefile import read_state
@@ -137,7 +138,7 @@ class DiskLab(LabCluster):
         """Create a ConfigMap, which must survive if that is acknowledged."""
         self._count += 1
         name = f'write-{self._count}'
-        with contextlib.suppress(Refused, Unreachable), self.api(self.servers[0]) as api:
+        with contextlib.suppress(ApiError, Unreachable), self.api(self.servers[0]) as api:
             api.call('POST', CONFIGMAPS, body={'metadata': {'name': name}})
             self.writes.add(name)
             return True
