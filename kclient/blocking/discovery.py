@@ -43,7 +43,7 @@ class Catalog:
 
     def find_kind(self, api_version: str, kind: str) -> ServedResource | None:
         """The resource for a manifest's apiVersion and kind, if the server has it."""
-        return next((k for k in self.known if (k.resource.api_version, k.resource.kind) == (api_version, kind)), None)
+        return next((k for k in self.known if k.resource.kind == kind and k.resource.api_version == api_version), None)
 
 
 def discover(http: Http) -> Catalog:

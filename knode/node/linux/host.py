@@ -48,6 +48,10 @@ HELD = tuple(map(int, (signal.SIGCHLD, signal.SIGTERM, signal.SIGIO)))
 _INHERITED = {number for number in signal.valid_signals() if signal.getsignal(number) == signal.SIG_IGN}
 _IGNORED = tuple(map(int, {*_INHERITED, signal.SIGINT, signal.SIGHUP}))
 """The signals that may be ignored here: by Python, by the shell of a background job (SIGQUIT), or by the zygote."""
+_RESERVED = (32, 33) if sys.platform == 'linux' else ()
+"""glibc keeps these for its threads. Its posix_spawn leaves them ignored, and its `signal` refuses them."""
+_RT_SIGACTION = ctypes.c_long(13 if os.uname().machine == 'x86_64' else 134)
+_syscall = _libc.syscall
 _HELD_SET = _signal_set(HELD)
 _NO_SIGNALS = _signal_set(())
 _SIG_BLOCK = int(signal.SIG_BLOCK)
@@ -110,6 +114,8 @@ def default_signals() -> None:
     """Reset all signals to their defaults and unblock them, in a child that will exec."""
     for number in _IGNORED:
         _signal(number, _SIG_DFL)
+    for number in _RESERVED:  # zeros are also the struct sigaction of the default
+        _syscall(_RT_SIGACTION, ctypes.c_long(number), _NO_SIGNALS, None, ctypes.c_size_t(8))
     _sigprocmask(_SIG_SETMASK, _NO_SIGNALS, None)
 
 
