@@ -23,7 +23,7 @@ from typing import Any, NoReturn
 
 import psutil
 
-from kcore import imports
+from kcore import imports, presence
 from kcore.contracts.capabilities import NO_IMAGES
 from kcore.contracts.gaps import GAP_DIRECTORY_VARIABLE
 from kcore.env import Env
@@ -90,7 +90,7 @@ class Throwaway:
     def __exit__(self, *_: object) -> None:
         self._socket.close()
         os.waitpid(self._keeper, 0)
-        if self._folder.exists():
+        if presence.exists(self._folder):
             self._end_command()
             try:
                 self._remove()
@@ -230,7 +230,7 @@ class Throwaway:
                 for node in self._folder.glob('node-*/'):
                     kill_pods(node, self._env)
             children.keep_new_entries(self._folder / _HOME, Path.home())
-            if self.logs and (self._folder / 'logs').exists():
+            if self.logs and presence.exists(self._folder / 'logs'):
                 for log in (self._folder / 'logs').iterdir():
                     shutil.copy(log, self.logs)
         except OSError as e:

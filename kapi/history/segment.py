@@ -19,7 +19,7 @@ import msgpack
 import orjson
 
 from kapi.history.records import Record
-from kcore import sqlfile
+from kcore import presence, sqlfile
 
 BLOCK_BYTES = 256 * 1024
 CACHED_BLOCKS = 16
@@ -71,7 +71,7 @@ class Segment:
         if not self.usable:
             raise Damaged(f'segment {self.number} is gone')
         if self._connection is None:
-            if self.size and not (self.path and self.path.exists()):
+            if self.size and not (self.path and presence.exists(self.path)):
                 raise self._damaged('it was deleted')
             self._connection = sqlite3.connect(self.path or ':memory:', timeout=0, check_same_thread=False)
             try:

@@ -17,6 +17,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
+from kcore import presence
 from kcore.env.processes import run_queue_s
 
 if TYPE_CHECKING:
@@ -287,7 +288,7 @@ class RealDisk:
             return read_whole(file, path, bytes_max)
 
     def exists(self, path: Path) -> bool:
-        return path.exists()
+        return presence.exists(path)
 
     def listdir(self, path: Path) -> list[str]:
         try:
@@ -323,7 +324,7 @@ class RealDisk:
             _sync_directory(path.parent)
 
     def overwrite(self, path: Path, data: bytes) -> None:
-        if len(data) > SECTOR_BYTES or not path.exists() or path.stat().st_size != len(data):
+        if len(data) > SECTOR_BYTES or not presence.exists(path) or path.stat().st_size != len(data):
             self.replace(path, data)
             return
         with path.open('r+b') as file:
@@ -339,7 +340,7 @@ class RealDisk:
         path.unlink(missing_ok=True)
 
     def open_append(self, path: Path, *, preallocate: int = 0, mode: int = 0o600) -> RealAppendFile:
-        fresh = not path.exists()
+        fresh = not presence.exists(path)
         file = self._open(path, preallocate, mode)
         if fresh:
             try:

@@ -15,7 +15,7 @@ from typing import NoReturn, Protocol
 
 import structlog
 
-from kcore import routine
+from kcore import presence, routine
 from kcore.env import Env
 from knode.images.store import ImageOnDisk, ImageStore, InUse
 from knode.node.config import NodeConfig
@@ -181,5 +181,5 @@ def _text(error: OSError | ImageError) -> str:
 
 def _disk(directory: Path) -> tuple[int, int]:
     """The available and total bytes of the file system of a directory, which need not exist yet."""
-    files = os.statvfs(next(path for path in (directory, *directory.parents) if path.exists()))
+    files = os.statvfs(next(path for path in (directory, *directory.parents) if presence.exists(path)))
     return files.f_bavail * files.f_frsize, files.f_blocks * files.f_frsize

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import structlog
 
+from kcore import presence
 from kcore.env import Env
 from knode.images.catalogue import RUN_PY, Image, existing_path, host_environment
 from knode.images.children import run
@@ -166,7 +167,7 @@ def _short_hash(data: bytes) -> str:
 
 def _remove(home: Path) -> int:
     """Remove an environment or a link to one. Blocks. Returns the bytes freed."""
-    if home.is_symlink() or not home.exists():
+    if home.is_symlink() or not presence.exists(home):
         home.unlink(missing_ok=True)
         return 0
     (home / READY).unlink(missing_ok=True)

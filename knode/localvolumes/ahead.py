@@ -51,7 +51,7 @@ class EarlyCopies:
         """Like `trees.copy_content`, but it links to the earlier copy if the file has not changed since."""
         name = self._by_inode.get(entry.stat.st_ino)
         if name == _name(entry.stat):
-            os.link(f'{self._directory}/{name}', new)
+            os.link(f'{self._directory}/{name}', new, follow_symlinks=False)
             return
         if name is not None:
             os.unlink(f'{self._directory}/{self._by_inode.pop(entry.stat.st_ino)}')

@@ -16,7 +16,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from kcore import filelocks
+from kcore import filelocks, presence
 from knode.images.layers.overlay import sync_file_system
 from knode.images.layers.tree import remove
 from knode.localvolumes import ahead, archive, noted, quota, trees
@@ -266,7 +266,7 @@ def recycle(path: str, keep: list[str]) -> Status:
     if not _exists(path):
         return {}
     for kept in map(os.path.realpath, keep):
-        if any(above.exists() and above.samefile(path) for above in (Path(kept), *Path(kept).parents)):
+        if any(presence.exists(above) and above.samefile(path) for above in (Path(kept), *Path(kept).parents)):
             raise OSError(errno.EPERM, f'it contains {kept}, which is never recycled', os.path.realpath(path))
     for entry in trees.walk(f'{path}/.'):
         for name in os.listdir(entry.pinned) if entry.is_directory else ():

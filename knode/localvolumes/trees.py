@@ -106,7 +106,7 @@ def copy_tree(root: str, target: str, content: Callable[[Entry, str], None] | No
         os.makedirs(new if stat.S_ISDIR(mode) else os.path.dirname(new), exist_ok=True)
         if stat.S_ISREG(mode):
             if entry.stat.st_nlink > 1 and linked.setdefault(entry.stat.st_ino, new) != new:
-                os.link(linked[entry.stat.st_ino], new)
+                os.link(linked[entry.stat.st_ino], new, follow_symlinks=False)
                 continue
             (content or copy_content)(entry, new)
         elif stat.S_ISLNK(mode):

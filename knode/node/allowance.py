@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 import psutil
 
+from kcore import presence
 from kcore.env import Env
 from knode.node import hierarchies
 from knode.node.hierarchies import CONTROLLERS, Hierarchies, Read
@@ -55,7 +56,7 @@ class Allowance:
 
     def used_cpu_ns(self) -> int:
         """The CPU time that has counted against `cpu_milli`."""
-        if self._cpu and (self._unified or (self._cpu.group / 'cpuacct.usage').exists()):
+        if self._cpu and (self._unified or presence.exists(self._cpu.group / 'cpuacct.usage')):
             return hierarchies.cpu_ns(_reader(self._cpu.group), unified=self._unified)
         times = psutil.cpu_times(percpu=True)
         ours = times if len(times) == len(self._cpus) else [t for n, t in enumerate(times) if n in self._cpus]

@@ -14,6 +14,7 @@ from pathlib import Path
 import psutil
 import structlog
 
+from kcore import presence
 from knode.images.layers.removal import remove_tree
 from knode.node.machine import short_hash
 
@@ -67,7 +68,7 @@ class MemoryVolumes:
 
     def has_vanished(self, uid: str) -> bool:
         """Whether another program has deleted a pod's directory since the last call."""
-        if self._root is not None and (self._root / uid).exists():
+        if self._root is not None and presence.exists(self._root / uid):
             self._seen.add(uid)
             return False
         was_seen = uid in self._seen
@@ -94,7 +95,7 @@ class MemoryVolumes:
 
     def sweep(self, known: set[str]) -> None:
         """Remove the directories in memory that belong to no known pod."""
-        if self._root is not None and self._root.exists():
+        if self._root is not None and presence.exists(self._root):
             for uid in set(os.listdir(self._root)) - known:
                 self.remove(uid)
 

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import structlog
 
+from kcore import presence
 from kcore.meta.objects import Obj, status_of, uid_of
 from kcore.meta.restarts import restart_policy
 from knode.node.errors import ShimError
@@ -61,7 +62,7 @@ class Salvage:
         for directory in checkpoints.without_checkpoint(known):
             shim = self._shims[directory.name] = await self._shim(directory)
             has_run = bool(shim['containers']) if shim else self._is_lost(directory)
-            if not (directory / CHECKPOINT_FILE).exists() and not has_run:  # it was being made or removed
+            if not presence.exists(directory / CHECKPOINT_FILE) and not has_run:  # it was being made or removed
                 await self._remove(directory.name)
         self._host.memory.sweep(known | self._shims.keys())
         if self._host.log_directory is not None:
@@ -127,7 +128,7 @@ class Salvage:
     async def _shim(self, directory: Path) -> ShimState | None:
         """The shim's state: the saved one, or else the one that a running shim reports."""
         state = self._saved(directory)
-        if state is None and (directory / SOCKET_FILE).exists():
+        if state is None and presence.exists(directory / SOCKET_FILE):
             with (
                 contextlib.suppress(ShimError),
                 contextlib.closing(await ShimConnection.open(str(directory), SOCKET_FILE)) as connection,

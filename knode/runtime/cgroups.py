@@ -15,6 +15,7 @@ from pathlib import Path
 
 import structlog
 
+from kcore import presence
 from kcore.env import Env
 from knode.node.hierarchies import Hierarchies, cpu_ns, lineages, memory_bytes, mounted, of_this_process
 from knode.node.linux import host
@@ -55,7 +56,7 @@ def delegated(machine: Hierarchies, own: str, name: str, *, systemd: bool) -> Hi
 
 def _can_hand_down(group: Path) -> bool:
     """Whether a group has no processes, or is the machine's root, which has no type and may have them."""
-    return (group / PROCS).exists() and not ((group / 'cgroup.type').exists() and _read(group / PROCS))
+    return presence.exists(group / PROCS) and not (presence.exists(group / 'cgroup.type') and _read(group / PROCS))
 
 
 def automatic(env: Env, data_dir: Path) -> Hierarchies:

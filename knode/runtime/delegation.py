@@ -18,6 +18,7 @@ from pathlib import Path
 
 import structlog
 
+from kcore import presence
 from kcore.env import Env
 from knode.node.linux import host
 from knode.node.machine import short_hash
@@ -39,7 +40,7 @@ USUAL_WEIGHT = 100
 
 def applies() -> bool:
     """Whether systemd manages control groups of version 2 on this machine. Source: sd_booted(3)."""
-    return os.path.isdir('/run/systemd/system') and (MOUNT / 'cgroup.controllers').exists()
+    return os.path.isdir('/run/systemd/system') and presence.exists(MOUNT / 'cgroup.controllers')
 
 
 def name_of(data_dir: Path) -> str:

@@ -12,6 +12,7 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 
+from kcore import presence
 from knode.node.linux.walk import LINKS_MAX
 from knode.runtime.driver import Mount
 from knode.runtime.node_root import CreateIfMissing, NodeRoot, OpenedPath
@@ -131,7 +132,7 @@ class TracedNodeRoot(NodeRoot):
         if found.read_only:
             raise OSError(errno.EROFS, os.strerror(errno.EROFS), path)
         source = Path(found.source)
-        new = [path for path in (source, *source.parents) if not path.exists()]
+        new = [path for path in (source, *source.parents) if not presence.exists(path)]
         if missing == 'directory':
             os.makedirs(found.source, 0o755, exist_ok=True)
         else:

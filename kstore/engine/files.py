@@ -19,6 +19,7 @@ import lmdb
 import structlog
 from lmdb.verify import VerifyError, verify
 
+from kcore import presence
 from kcore.env import DISK_FULL
 from kcore.env.disk import full_sync
 from kstore.engine import migrations, pages, rows
@@ -43,7 +44,7 @@ def prepare(directory: Path, converting: Callable[[], None]) -> bool:
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     shutil.rmtree(directory / DRAFT, ignore_errors=True)
     file = directory / DATA
-    if not file.exists() or not file.stat().st_size:  # the log refills the tables, or shows that they are lost
+    if not presence.exists(file) or not file.stat().st_size:  # the log refills the tables, or shows that they are lost
         _rewrite(directory, 0, lambda _: iter(()))
         return False
     fail = partial(_fail, file)
@@ -134,7 +135,7 @@ def _rewrite(
     """Replace the file by one with these records. Raises OSError."""
     file = directory / DATA
     draft = directory / DRAFT
-    room = 4 * (file.stat().st_size if file.exists() else 0) + (1 << 20)
+    room = 4 * (file.stat().st_size if presence.exists(file) else 0) + (1 << 20)
     try:
         with lmdb.open(str(draft), map_size=room, max_dbs=len(NAMES), sync=False, mode=0o700) as env:
             dbs = [env.open_db(name) for name in NAMES]

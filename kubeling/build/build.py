@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
+from kcore import presence
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from knode.images.door.layers import remove
@@ -177,7 +178,7 @@ class Builder:
             copy_into(partial(self._sandbox.form.open_output, directory), picks, Copy((files,), '/', '0:0'))
 
         isolated(self._sandbox.ids, work)
-        if not (directory / received.name).exists():
+        if not presence.exists(directory / received.name):
             return directory, None
         (directory / received.name).unlink()
         return directory, received

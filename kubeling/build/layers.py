@@ -13,6 +13,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO, Any, NamedTuple
 
+from kcore import presence
 from knode.images.door.layers import (
     BLOCK,
     CHUNK_BYTES,
@@ -80,7 +81,7 @@ class Trees:
                 self._cache.verify([layer.digest])
                 draft = self._cache.draft()
                 facts = forked(partial(self._unpack, layer, stack, draft))
-                if tree.exists() and not self._facts(tree):  # damaged
+                if presence.exists(tree) and not self._facts(tree):  # damaged
                     tree.rename(self._cache.draft() / 'damaged')
                 self._add(draft, tree, facts)
             stack = Stack([tree, *stack.trees])
@@ -95,7 +96,7 @@ class Trees:
         if 'fingerprint' not in facts:
             return {}
         checked = self._checked(facts['fingerprint'])
-        if not checked.exists():
+        if not presence.exists(checked):
             if _fingerprint(tree / FILES) != facts['fingerprint']:
                 return {}
             self._cache.write(checked, {})

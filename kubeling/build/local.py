@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO, TYPE_CHECKING
 
+from kcore import presence
 from kcore.env import Env
 from knode.images.archive import ArchivedImage, open_archive
 from knode.images.reference import DOCKER_HUB, Reference, parse_reference
@@ -54,7 +55,7 @@ def opened(env: Env, registries: Registries, *, quiet: bool = False) -> Iterator
         try:
             yield LocalImages(cache, registries, Progress(env.clock, quiet=quiet))
         finally:
-            if cache.drafts.exists():
+            if presence.exists(cache.drafts):
                 shutil.rmtree(cache.drafts)
 
 

@@ -9,6 +9,7 @@ import json
 import re
 from pathlib import Path
 
+from kcore import presence
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from knode.images.door.registry_settings import Login, dockerconfig, run_helper
@@ -54,7 +55,7 @@ def _others(config: Obj, host: str) -> Obj:
 
 def _read(env: Env) -> tuple[Path, Obj]:
     file = (dockerconfig.user_directory() / 'config.json').resolve()
-    text = env.disk.read(file).strip() if file.exists() else b''
+    text = env.disk.read(file).strip() if presence.exists(file) else b''
     return file, decode_document(text or b'{}', f'file {file}')
 
 

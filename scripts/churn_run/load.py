@@ -96,6 +96,10 @@ def _definition(group: str) -> Obj:
 def _use_new_kind(shell: Shell, group: str) -> None:
     shell.create(_definition(group))
     try:
+        # kubectl fails if it sees a definition before its first condition, also on Kubernetes.
+        shell.run(
+            f'kubectl wait --for=jsonpath={{.status.acceptedNames.kind}}=Widget crd/widgets.{group} --timeout=-1s'
+        )
         shell.run(f'kubectl wait --for=condition=Established crd/widgets.{group} --timeout=-1s')
         widget = _object(f'{group}/v1', 'Widget', 'first', spec={'owner': group})
         shell.run('kubectl apply --server-side -f -', json.dumps(widget))

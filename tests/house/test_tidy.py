@@ -165,6 +165,17 @@ def ambient_calls(m: Module) -> Iterator[str]:
             yield f'{m.name}:{node.lineno} calls {called}'
 
 
+def lenient_file_calls(m: Module) -> Iterator[str]:
+    """Code that keeps data takes no error for a missing file, and says whether a hard link follows a symbolic one."""
+    if m.name.startswith(('kapi.', 'knode.', 'kstore.', 'kubeling.cluster.')) and not m.name.endswith('.adoption'):
+        for node in m.nodes:
+            if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute):
+                if node.func.attr == 'exists' and not node.args:
+                    yield f'{m.name}:{node.lineno} needs kcore.presence.exists'
+                elif ast.unparse(node.func) == 'os.link' and 'follow_symlinks' not in {k.arg for k in node.keywords}:
+                    yield f'{m.name}:{node.lineno} needs follow_symlinks'
+
+
 def impure(m: Module) -> Iterator[str]:
     plan = m.name.startswith('kcontrol.controllers.') and m.name.endswith('.plan')
     if not plan and not any(m.name == p or m.name.startswith(p + '.') for p in PURE):
@@ -258,6 +269,7 @@ def undescribed(m: Module) -> Iterator[str]:
         stratum_breaks,
         command_lines,
         ambient_calls,
+        lenient_file_calls,
         impure,
         loose_tasks,
         loop_callbacks,

@@ -15,6 +15,7 @@ from pathlib import Path
 from kclient.blocking.errors import CommandError
 from kclient.errors import ConfigError
 from kclient.kubefile import FILE_FIELDS, SECTIONS, Entry, KubeFiles
+from kcore import presence
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import values
@@ -34,7 +35,7 @@ class Store:
         paths = session.kubeconfig_files() or [usual_files()[-1]]
         with _as_command_errors():
             self.files = KubeFiles(paths, self._env, missing_ok=True)
-        self.default_file = next((path for path in paths if path.exists()), paths[-1])
+        self.default_file = next((path for path in paths if presence.exists(path)), paths[-1])
 
     def entries(self, section: str) -> dict[str, Entry]:
         """The entries of a section, sorted by name."""
@@ -54,14 +55,14 @@ class Store:
     def changing(self, path: Path) -> Iterator[Obj]:
         """Lock a file and yield its content, which replaces the file unless the block raises."""
         path = path.resolve()  # a symbolic link stays one
-        mode = stat.S_IMODE(path.stat().st_mode) if path.exists() else 0o600
-        if path.exists() and not os.access(path, os.W_OK):  # replacing it would need only the folder's permission
+        mode = stat.S_IMODE(path.stat().st_mode) if presence.exists(path) else 0o600
+        if presence.exists(path) and not os.access(path, os.W_OK):  # a replacement needs only the folder's right
             raise CommandError(f'{path} cannot be written: permission denied')
         with _as_command_errors(), merging.changing(path, self._env, mode) as document:
             before = _without_namespaces(document)
             yield document
             document.update(_normalised(document))
-        if (path.parent / 'cluster.json').exists() and _without_namespaces(document) != before:
+        if presence.exists(path.parent / 'cluster.json') and _without_namespaces(document) != before:
             warn(f'Warning: a start of the cluster writes {path} anew, and keeps only the namespaces of its contexts.')
 
     @contextlib.contextmanager

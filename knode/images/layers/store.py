@@ -25,6 +25,7 @@ from typing import Any
 
 import structlog
 
+from kcore import presence
 from kcore.env import Env
 from kcore.statefile import Damaged, read_state, write_state
 from knode.images.layers import limits, operations, unpacker
@@ -101,7 +102,7 @@ class LayerStore:
         """Check the layers that this agent has not checked yet. Returns the damaged ones, which it has set aside."""
         damaged = []
         for chain in chains:
-            if chain not in self._verified and self.path(chain).parent.exists():
+            if chain not in self._verified and presence.exists(self.path(chain).parent):
                 async with self.lock(chain):
                     if chain not in self._verified and not await self._is_intact(chain):
                         self._set_aside(chain)
@@ -121,7 +122,7 @@ class LayerStore:
 
     def _set_aside(self, chain: str) -> None:
         directory = self.path(chain).parent
-        if directory.exists():
+        if presence.exists(directory):
             log.warning('layer is damaged', directory=str(directory))
             self._env.disk.rename(directory, self.directory / f'damaged-{self._env.new_uid()[:8]}')
 

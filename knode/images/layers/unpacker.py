@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 
+from kcore import presence
 from knode.images.layers import operations
 from knode.images.layers.errors import LayerError
 from knode.node.errors import ImageError
@@ -30,5 +31,5 @@ async def call[T](ids: UserIdMode, operation: Callable[[], T]) -> T:
 
 async def remove_trees(ids: UserIdMode, paths: Sequence[Path]) -> int:
     """Remove directories whatever the owners and modes of the image files in them. Returns the bytes freed."""
-    existing = [str(path) for path in paths if path.exists()]
+    existing = [str(path) for path in paths if presence.exists(path)]
     return await call(ids, partial(operations.delete, existing)) if existing else 0

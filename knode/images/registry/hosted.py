@@ -143,7 +143,7 @@ class Hosted:
         async def fetch(index: int) -> Path:
             path = installer.store.blob(chain[index], manifest.layers[index].digest)
             path.unlink(missing_ok=True)
-            os.link(self.files.blob(manifest.layers[index].digest), path)
+            os.link(self.files.blob(manifest.layers[index].digest), path, follow_symlinks=False)
             return path
 
         image = StoredImage(manifest.config.digest, resolved.config, chain, manifest.size)

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
+from kcore import presence
 from kcore.logql.model import Labels
 from knode.logs.live.files import OpenFile, create, open_first
 from knode.logs.store.records import STAMP_BYTES, Lines, is_stamp, parse, time_of
@@ -131,7 +132,7 @@ class Source:
             self._gap_before = _identity(self._file)
 
     def _exists(self, age: int) -> bool:
-        return Path(rotated_name(str(self.path), age)).exists()
+        return presence.exists(Path(rotated_name(str(self.path), age)))
 
     def close(self) -> None:
         self._file.close()

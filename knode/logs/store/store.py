@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from kcore import sqlfile
+from kcore import presence, sqlfile
 from kcore.ages import RunningTime
 from kcore.logql.model import SECOND, TIME_MAX, Labels
 from knode.logs.store import migrations, seal
@@ -288,7 +288,7 @@ class Store:
         """Delete the cursors of logs that are no longer in the directory of pods."""
         with self._transaction():
             for (key,) in self._sql('SELECT path FROM cursors'):
-                if not any((pods / f'{key}{suffix}').exists() for suffix in ('', '.1', '.2')):  # it may be rotating
+                if not any(presence.exists(pods / f'{key}{suffix}') for suffix in ('', '.1', '.2')):  # as it rotates
                     self._sql('DELETE FROM cursors WHERE path = ?', key)
 
     def shrink(self) -> None:

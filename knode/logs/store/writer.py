@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from kcore import sqlfile
+from kcore import presence, sqlfile
 from kcore.ages import RunningTime
 from kcore.env import Env
 from knode.logs.store.settings import DATABASE, LOSSES, Metrics, Retention
@@ -94,7 +94,11 @@ class Writer:
             pass
         if self._free() < FREE_BYTES_MIN:
             self._env.disk.remove(self._reserve)
-        elif store.size() > SIZE_MIN and self._free() > FREE_BYTES_MIN + RESERVE_BYTES and not self._reserve.exists():
+        elif (
+            store.size() > SIZE_MIN
+            and self._free() > FREE_BYTES_MIN + RESERVE_BYTES
+            and not presence.exists(self._reserve)
+        ):
             self._env.disk.replace(self._reserve, bytes(RESERVE_BYTES), sync=False)
         while (excess := min(FREE_BYTES_MIN - self._free(), store.size() - SIZE_MIN)) > 0:
             if not self._drop(store, 'disk', size=excess):

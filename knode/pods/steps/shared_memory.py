@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from kcore import presence
 from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described
@@ -32,7 +33,7 @@ class SharedMemory:
         if state.driver.capabilities.is_traced:
             home = source = self._host.memory.data_directory(state.uid) or state.paths.root
         directory = home / '.shm'
-        if not directory.exists():
+        if not presence.exists(directory):
             directory.mkdir()
             directory.chmod(0o1777)
         state.shm_directory = directory

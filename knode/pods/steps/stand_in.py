@@ -4,6 +4,7 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
+from kcore import presence
 from kcore.contracts.programs import STAND_INS_ANNOTATION, is_stand_in
 from knode.images.catalogue import is_server
 from knode.images.layers.removal import remove_tree
@@ -51,7 +52,7 @@ class StandIn:
 
     async def _with_layer(self, state: PodState, container: Container, spec: ContainerSpec) -> ContainerSpec:
         directory, _ = state.paths.writable_layer(spec.name)
-        if directory.exists():  # each attempt begins with the machine's files
+        if presence.exists(directory):  # each attempt begins with the machine's files
             await self._host.env.disk.offload(remove_tree, directory)
         places = [path for path in (self._users_home, container.spec.get('workingDir')) if path]
         # At its path on the machine, the file would be changed only in the layer.

@@ -8,6 +8,7 @@ the shim's working directory in /proc. Where the kernel gives no mount namespace
 import os
 from pathlib import Path
 
+from kcore import presence
 from knode.images.layers.removal import remove_tree
 from knode.pods.host import NodeServices
 from knode.pods.state import PodState
@@ -35,7 +36,7 @@ def empty_dir_paths(state: PodState) -> list[Path]:
 def lost_volumes(state: PodState) -> set[str]:
     """The names of the volumes that lead to a directory in the machine's memory which is gone."""
     paths = (*volume_paths(state), *empty_dir_paths(state))
-    return {path.name for path in paths if path.is_symlink() and not path.exists()}
+    return {path.name for path in paths if path.is_symlink() and not presence.exists(path)}
 
 
 def is_possible(host: NodeServices, state: PodState) -> bool:
@@ -54,7 +55,7 @@ def mount_points(host: NodeServices, state: PodState) -> dict[str, int]:
     for path in paths:
         if path.is_symlink():  # an older agent kept it elsewhere
             path.unlink()
-        elif path.exists() and os.listdir(path):
+        elif presence.exists(path) and os.listdir(path):
             remove_tree(path)
         path.mkdir(0o755, parents=True, exist_ok=True)
     shared.chmod(0o1777)  # a tmpfs gets the mode of its mount point

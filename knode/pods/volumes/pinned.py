@@ -34,9 +34,9 @@ def _linked(mount: Mount, name: str) -> Mount:
     if original.is_dir():
         shutil.copytree(original, directory / 'content', copy_function=_link)
     else:
-        os.link(original, directory / 'content')
+        os.link(original, directory / 'content', follow_symlinks=False)
     return replace(mount, source=str(directory / 'content'), sub_path='')
 
 
 def _link(source: str, target: str) -> None:
-    os.link(os.path.realpath(source), target)
+    os.link(os.path.realpath(source), target, follow_symlinks=False)

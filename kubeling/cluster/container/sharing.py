@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from urllib.parse import parse_qsl
 
+from kcore import presence
 from kcore.contracts import nodemounts
 from kubeling.cluster.container.engine import Engine
 from kubeling.cluster.errors import ClusterError
@@ -92,7 +93,7 @@ def for_command(names: Iterable[str | Path], data: Path) -> Iterator[Path]:
     for name in names:
         path = Path(os.path.abspath(name))
         for form in {path, path.resolve()}:
-            if form.is_dir() or (form.exists() and not is_shareable(form.parent, data)):
+            if form.is_dir() or (presence.exists(form) and not is_shareable(form.parent, data)):
                 yield form
             else:
                 yield next(folder for folder in form.parents if folder.is_dir())

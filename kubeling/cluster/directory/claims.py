@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from kcore import presence
 from kcore.env import Env
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import ADDRESS_BLOCKS, Layout
@@ -106,7 +107,7 @@ def held(layout: Layout, env: Env) -> Iterator[int]:
 
     Raises ClusterError. Two clusters that claim at the same instant may both get it.
     """
-    if not SOCKETS.exists():
+    if not presence.exists(SOCKETS):
         yield -1
         return
     with socket.socket(socket.AF_UNIX) as claim:
@@ -119,7 +120,7 @@ def held(layout: Layout, env: Env) -> Iterator[int]:
 def address_lock() -> Iterator[None]:
     """Hold the lock during the block: one cluster of a machine at a time looks for and claims free addresses."""
     with socket.socket(socket.AF_UNIX) as mine:
-        while SOCKETS.exists():
+        while presence.exists(SOCKETS):
             try:
                 mine.bind(TURN)
                 mine.listen()

@@ -3,6 +3,7 @@
 import stat
 from collections.abc import Iterator
 
+from kcore import presence
 from kubeling.cluster.settings.layout import Layout
 
 _OF_OTHERS = stat.S_IRGRP | stat.S_IROTH
@@ -13,7 +14,7 @@ def open_keys(layout: Layout) -> Iterator[str]:
 
     Each start writes that file with mode 0600, as it does all keys. So any other mode comes from the file system.
     """
-    mode = stat.S_IMODE(layout.kubeconfig.stat().st_mode) if layout.kubeconfig.exists() else 0
+    mode = stat.S_IMODE(layout.kubeconfig.stat().st_mode) if presence.exists(layout.kubeconfig) else 0
     if mode & _OF_OTHERS:
         yield (
             f"{layout.kubeconfig} has mode {mode:04o}, so other users may read the cluster's keys. "

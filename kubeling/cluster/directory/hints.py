@@ -6,6 +6,7 @@ import shutil
 import sys
 from pathlib import Path
 
+from kcore import presence
 from kubeling.cluster.settings.layout import CONTAINER_FILE, Layout
 from kubeling.cluster.settings.systems import IS_LINUX
 
@@ -19,7 +20,7 @@ def kctl() -> str:
     found = shutil.which('kctl')
     if found is not None and Path(found).resolve() == beside.resolve():
         return 'kctl'
-    return str(shown(beside, '.')) if beside.exists() else f'{sys.executable} -m kctl'
+    return str(shown(beside, '.')) if presence.exists(beside) else f'{sys.executable} -m kctl'
 
 
 def shown(path: Path, here: str = '$PWD') -> Path:
@@ -53,7 +54,7 @@ def what_to_try(layout: Layout, *, hello: bool, url: str = '') -> str:
     kubectl = 'kubectl' if shutil.which('kubectl') else kctl()
     example = f'  {cluster(layout, "up --example hello")}    # adds a small web server\n'
     more = HELLO.format(kubectl=kubectl) if hello else example
-    in_container = (layout.data / CONTAINER_FILE).exists()
+    in_container = presence.exists(layout.data / CONTAINER_FILE)
     has_real_pods = layout.settings.nodes and (IS_LINUX or in_container)
     if hello and has_real_pods:  # a simulated pod has no log
         more += f'  {kubectl} logs -f deploy/hello\n'

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import orjson
 
+from kcore import presence
+
 LAST_LINE_BYTES_MAX, ERROR_CHARS_MAX = 65_536, 1000
 """How much of the end of a dead component's log is read, and how much is reported."""
 LOG_BYTES_MAX = 10 * 1024 * 1024
@@ -26,7 +28,7 @@ class LogFile:
         self._reopen()
 
     def _reopen(self) -> None:
-        if self._path.exists() and self._path.stat().st_size >= LOG_BYTES_MAX:
+        if presence.exists(self._path) and self._path.stat().st_size >= LOG_BYTES_MAX:
             os.replace(self._path, self._path.with_suffix('.log.1'))
         fd = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
         self._left = LOG_BYTES_MAX - os.fstat(fd).st_size

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, get_args, get_origin
 
 import orjson
 
-from kcore import goyaml
+from kcore import goyaml, presence
 from kcore.env import Env
 from kcore.env.disk import FileTooLarge
 from kubeling.cluster.errors import ClusterError
@@ -83,7 +83,7 @@ def adopted(data: Path, given: Path | None, options: Collection[str], env: Env) 
     own = data / CONFIG_FILE
     if given is not None and given.resolve() == own.resolve():
         given = None
-    if given is not None and own.exists() and not own.is_symlink():
+    if given is not None and presence.exists(own) and not own.is_symlink():
         raise ClusterError(f'--config: {own} is the configuration of this directory; move it away first.')
     if given is None:
         _mention_unused(own)
@@ -102,7 +102,7 @@ def _mention_unused(own: Path) -> None:
     here = Path(CONFIG_FILE)
     if not here.is_file() or here.resolve() in (own.resolve(), _user_file().resolve()):
         return
-    instead = f'the cluster has {own.resolve()}' if own.exists() else f'`--config {here}` would use it'
+    instead = f'the cluster has {own.resolve()}' if presence.exists(own) else f'`--config {here}` would use it'
     print(f'! {here} in this directory is not read; {instead}.', file=sys.stderr)
 
 

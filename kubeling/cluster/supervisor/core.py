@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
+from kcore import presence
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.tasks import EXIT_DAMAGED
@@ -317,7 +318,7 @@ class Supervisor:
             self._wait(None)
 
     def _stop_all(self) -> None:
-        orderly = self.upkeep.place().exists()  # else nothing is left that could be saved
+        orderly = presence.exists(self.upkeep.place())  # else nothing is left that could be saved
         for role in STOP_ORDER:
             group = [c for c in self._children.values() if c.component.role == role]
             self._stop(group, role, orderly=orderly)

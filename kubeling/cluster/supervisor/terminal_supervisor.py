@@ -9,7 +9,7 @@ from functools import partial
 
 import psutil
 
-from kcore import imports, log, output
+from kcore import imports, log, output, presence
 from kcore.env import Env
 from kcore.escaping import for_terminal
 from kcore.tasks import until_signalled
@@ -76,7 +76,7 @@ class TerminalSupervisor(Supervisor):
         # The agent goes first. While the controllers change their leader, its node would get no taint, and the
         # replacements of its pods could be sent to it.
         agents = [child for child in self._children.values() if child.component.role == 'node']
-        self._stop(agents, 'node', orderly=self.upkeep.place().exists())
+        self._stop(agents, 'node', orderly=presence.exists(self.upkeep.place()))
         super()._stop_all()
 
     def _stop(self, group: list[Child], role: Role, *, orderly: bool) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from datetime import datetime
 from pathlib import Path
 
+from kcore import presence
 from kcore.env import Env
 from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.errors import ClusterError
@@ -68,7 +69,7 @@ class Upkeep(ABC):
         place = self.place()
         if place == self._layout.data:
             return f'{place / "cluster.json"} has been deleted'
-        return f'{self._layout.data} has been ' + (f'moved to {place}' if place.exists() else 'deleted')
+        return f'{self._layout.data} has been ' + (f'moved to {place}' if presence.exists(place) else 'deleted')
 
 
 class LocalUpkeep(Upkeep):

@@ -50,7 +50,8 @@ def by_datagram(port):
     [(by_socket, socket.SOCK_STREAM), (by_uvloop, socket.SOCK_STREAM), (by_datagram, socket.SOCK_DGRAM)],
     indirect=['port'],
 )
-def test_the_connection_is_refused_and_fails_the_test_although_it_is_caught(dial, port):
+def test_the_connection_is_refused_and_fails_the_test_although_it_is_caught(dial, port, monkeypatch):
+    monkeypatch.setattr('kubeling.testing.other_programs._blocks', [])  # without the shared clusters of other tests
     with (
         pytest.raises(UsageError, match=f'another program.*\n  a connection to {POD}:{port}'),
         Cluster(time='real'),

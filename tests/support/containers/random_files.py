@@ -37,7 +37,7 @@ OPERATIONS = {
     'replace_by_link': replace_by_link,
     'change_opened': change_opened,
     'rename': os.rename,
-    'link': os.link,
+    'link': lambda path, other: os.link(path, other, follow_symlinks=False),
     'mkdir': lambda path, _: os.makedirs(path),
     'unlink': lambda path, _: os.unlink(path),
     'rmtree': lambda path, _: shutil.rmtree(path),

@@ -219,3 +219,10 @@ async def test_a_taken_port_is_an_error_with_the_address_in_it() -> None:
     with pytest.raises(OSError, match=str(server.address[1])):
         await ENV.net.listen(asyncio.Protocol, '127.0.0.1', server.address[1])
     server.close()
+
+
+def test_a_file_that_cannot_be_looked_at_is_not_taken_for_a_missing_one(tmp_path):
+    disk = Env.real().disk
+    assert not disk.exists(tmp_path / 'a' / 'b')
+    with pytest.raises(OSError, match='too long'):
+        disk.exists(tmp_path / ('a' * 300))

@@ -6,6 +6,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from kcore import presence
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.meta.objects import Obj
 from knode.node.errors import VolumeError
@@ -59,7 +60,7 @@ def _in_memory(volume: Volume, path: Path) -> Path | None:
     inside = held.reach(volume.state, path)
     if inside:
         return inside
-    if held.is_possible(volume.host, volume.state) and not (path.is_symlink() or (path / '..data').exists()):
+    if held.is_possible(volume.host, volume.state) and not (path.is_symlink() or presence.exists(path / '..data')):
         return None
     memory = volume.host.memory.directory(volume.state.uid)
     home = memory / path.name if memory else path

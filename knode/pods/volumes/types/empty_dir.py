@@ -4,6 +4,7 @@ import os
 import stat
 from pathlib import Path
 
+from kcore import presence
 from kcore.meta import quantity
 from knode.node.errors import VolumeError
 from knode.pods.resources import memory_limit
@@ -21,9 +22,9 @@ async def empty_dir(volume: Volume) -> None:
         raise VolumeError(f'emptyDir medium {medium} is not supported by this node')
     if medium not in {'', 'Memory'}:
         raise VolumeError(f'unknown storage medium "{medium}"')
-    if path.is_symlink() and not (volume.state.driver.capabilities.is_traced and path.exists()):
+    if path.is_symlink() and not (volume.state.driver.capabilities.is_traced and presence.exists(path)):
         path.unlink()  # the machine's memory was cleared, or the sandbox holds the volume now
-    if medium and volume.state.driver.capabilities.is_traced and not path.exists():
+    if medium and volume.state.driver.capabilities.is_traced and not presence.exists(path):
         path = _in_shared_memory(volume)
     volume.host.env.disk.mkdir(path, 0o777)
     if gid is not None:

@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from kcore import presence
 from kcore.meta.objects import get_path, namespace_of
 from knode.localvolumes.store import run_operations
 from knode.node.errors import VolumeError
@@ -75,6 +76,6 @@ def _has(other: PodState, volume: Volume, target: Path) -> bool:
         path = other.paths.volumes / spec['name']
         if path.is_symlink() and path.readlink() == target:
             return True
-        if (namespace_of(other.pod), claim) == wanted and path.exists():  # a disk has a directory and no link
+        if (namespace_of(other.pod), claim) == wanted and presence.exists(path):  # a disk has a directory and no link
             return True
     return False

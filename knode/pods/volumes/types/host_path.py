@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from kcore import presence
 from kcore.meta.objects import Obj
 from knode.logs.directory import OWN_LOG_FOLDERS, VAR_LOG
 from knode.node.errors import VolumeError, os_text
@@ -53,7 +54,7 @@ async def mount(volume: Volume, source: Obj) -> None:
         target = of_machine(host.root / path.lstrip('/'), '')
     elif host.log_directory is not None and below_logs(path):
         target = host.log_directory.root / below_logs(path)
-        _check(path, kind or ('' if target.exists() else 'Directory'), _mode(target))
+        _check(path, kind or ('' if presence.exists(target) else 'Directory'), _mode(target))
     else:
         try:
             is_new = _is_missing(path)
@@ -90,7 +91,7 @@ async def _of_node(root: NodeRoot, path: str, kind: str) -> Path:
 
 
 def of_machine(target: Path, kind: str) -> Path:
-    if kind in CREATED and not target.exists():
+    if kind in CREATED and not presence.exists(target):
         if CREATED[kind] == 'file':
             target.touch(mode=0o644)
         else:
@@ -100,7 +101,7 @@ def of_machine(target: Path, kind: str) -> Path:
 
 
 def _mode(path: Path) -> int:
-    return path.stat().st_mode if path.exists() else 0
+    return path.stat().st_mode if presence.exists(path) else 0
 
 
 def _check(path: str, kind: str, mode: int, advice: str = '') -> None:

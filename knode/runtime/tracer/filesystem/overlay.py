@@ -199,7 +199,8 @@ class Overlay(NotedTree):
                 yield target
             return
         draft = self._drafts + b'/copy'
-        os.link(target, draft)  # inotify reports a write only to the directory through which the file was opened
+        # inotify reports a write only to the directory through which the file was opened.
+        os.link(target, draft, follow_symlinks=False)
         try:
             yield draft
             self._placeholders.remove(node)

@@ -20,7 +20,7 @@ from typing import BinaryIO
 
 import orjson
 
-from kcore import __version__, filelocks
+from kcore import __version__, filelocks, presence
 from kcore.env import Env
 from kcore.env.disk import full_sync
 from kcore.meta.objects import Obj
@@ -106,8 +106,8 @@ def new_file(path: Path, env: Env, verify: Callable[[BinaryIO], None]) -> Iterat
                 os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_DONTNEED)
             stream.seek(0)
             verify(stream)
-            if not draft.exists():  # with a `dir_fd`, Python calls linkat(2), which can follow this link
-                os.link(f'/proc/self/fd/{fd}', draft, src_dir_fd=fd)
+            if not presence.exists(draft):
+                os.link(f'/proc/self/fd/{fd}', draft, follow_symlinks=True)
             env.disk.rename(draft, path)
     except OSError as e:
         raise OSError(e.errno, e.strerror, e.filename or str(path)) from e

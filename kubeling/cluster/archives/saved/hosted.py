@@ -4,6 +4,7 @@ import os
 import shutil
 from pathlib import Path
 
+from kcore import presence
 from kcore.env import Env
 from knode.images.door.stored import FORMER_PORTS
 from kubeling.build.registry.storage import Storage
@@ -26,13 +27,13 @@ def gather(root: Path, target: Path, env: Env) -> None:
         for digest in images:
             kept.update((files.entry(name, digest), files.blob(digest)))
             for blob in found[digest].document.blobs:  # a foreign layer is not here, and a client may delete any
-                if files.link(name, blob.digest).exists():
+                if presence.exists(files.link(name, blob.digest)):
                     optional.update((files.link(name, blob.digest), files.blob(blob.digest)))
     (target / 'blobs').mkdir(0o700, parents=True)
     for path in kept | set(filter(Path.exists, optional)):
         new = target / path.relative_to(root)
         new.parent.mkdir(0o700, parents=True, exist_ok=True)
         try:
-            os.link(path, new)
+            os.link(path, new, follow_symlinks=False)
         except OSError:  # it is on another file system
             shutil.copyfile(path, new)

@@ -20,7 +20,7 @@ from kclient.blocking.errors import Unreachable
 from kclient.blocking.http import Http
 from kclient.errors import ApiError
 from kclient.kubeconfig import load
-from kcore import __version__
+from kcore import __version__, presence
 from kcore.contracts.federation import NAMESPACE as HUB
 from kcore.contracts.localvolumes import LOCALVOLUMES, directory_of, store_of
 from kcore.contracts.registry import FOLDER
@@ -104,7 +104,7 @@ def save(layout: Layout, path: Path, env: Env, say: Callable[[str], None]) -> li
 
 
 def _require_replaceable(path: Path) -> None:
-    if not path.exists():
+    if not presence.exists(path):
         return
     if path.is_file():
         with path.open('rb') as stream:
@@ -246,7 +246,7 @@ class _Saving:
         markers = layout.data.glob('run/member-*')
         self.env.disk.mkdir(folder / 'run')
         for path in (layout.data / 'cluster.json', layout.data / ROSTER_FILE, layout.pki, *members, *markers):
-            if path.exists():
+            if presence.exists(path):
                 copy_tree(os.path.realpath(path), str(folder / path.relative_to(layout.data)))
         if roster:  # it fixes the ports
             return replace(layout, data=folder)

@@ -19,7 +19,7 @@ from pathlib import Path
 import psutil
 
 from kclient.blocking.errors import CommandError
-from kcore import filelocks
+from kcore import filelocks, presence
 from kcore.env import Env
 from kcore.folders import user_folder
 from kcore.ip import join_address
@@ -79,7 +79,7 @@ class Registry:
 
     @property
     def is_connected(self) -> bool:
-        return self._name_file.exists()
+        return presence.exists(self._name_file)
 
     def process(self, env: Env) -> psutil.Process | None:
         return processes.process_of_pid_file(self.folder / 'pid', env)
@@ -88,7 +88,7 @@ class Registry:
         """Record and start a new registry. One that fails to start leaves nothing."""
         if not NAME_PATTERN.fullmatch(self.name):
             raise CommandError(f'Invalid container name ({self.name}), only {NAME_PATTERN.pattern} is allowed')
-        if (self.folder / FILE).exists():
+        if presence.exists(self.folder / FILE):
             if self.process(env) or _read(self.folder / FILE, env) != self:
                 raise CommandError(f'Conflict. The container name "/{self.name}" is already in use.')
             self.start(env)  # no daemon has restarted it after a reboot, which scripts take for granted

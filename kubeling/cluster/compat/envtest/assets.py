@@ -6,6 +6,7 @@ import shutil
 import zlib
 from pathlib import Path
 
+from kcore import presence
 from kcore.env import Env
 from kcore.folders import user_folder
 from kubeling.cluster.compat import launchers
@@ -31,7 +32,7 @@ def asked(start: Path, env: Env) -> tuple[int, str] | None:
             minors = pattern.findall(text)
             if minors:
                 return int(minors[-1]), os.path.relpath(folder / name, start)  # `replace` follows `require`
-        if (folder / '.git').exists():
+        if presence.exists(folder / '.git'):
             break
     return None
 
