@@ -4,6 +4,7 @@ from typing import Any, NoReturn
 from weakref import WeakValueDictionary
 
 from kcore import routine
+from kcore.caches import clear_sized_caches
 
 MEMO_BYTES_MAX = 8 * 1024 * 1024
 """The size limit of one memo. Evicted results are computed again."""
@@ -39,10 +40,11 @@ class BoundedCache[K, V](dict[K, V]):
 async def expire_memos() -> NoReturn:
     """Empty all memos from time to time.
 
-    Their keys name namespaces, users and pod templates, which come and go. Otherwise a server would grow for hours,
+    Their keys name namespaces, users, pod templates and the patterns and rules of definitions, which come and go. Otherwise a server would grow for hours,
     until each memo is full of entries for deleted objects and former users.
     """
     while True:
         await routine.sleep(EXPIRY_S)
         for memo in list(_memos.values()):
             memo.clear()
+        clear_sized_caches()

@@ -4,11 +4,19 @@ import dataclasses
 import functools
 from collections.abc import Callable
 from typing import Any, cast
+from weakref import WeakSet
 
 TEXT_BYTES_MAX = 1 << 20
 """The default limit on the texts in the arguments of one cache. What is parsed from them grows in proportion."""
 FILE_BYTES_MAX = 16 << 20
 """The limit for a cache whose arguments are whole files, such as bundles of certificates."""
+_caches: WeakSet[Any] = WeakSet()
+
+
+def clear_sized_caches() -> None:
+    """Empty all such caches of this process, which otherwise keep the texts of deleted objects until they are full."""
+    for cached in list(_caches):
+        cached.cache_clear()
 
 
 def sized_cache[F: Callable[..., Any]](entries: int, bytes_max: int = TEXT_BYTES_MAX) -> Callable[[F], F]:
@@ -32,6 +40,7 @@ def sized_cache[F: Callable[..., Any]](entries: int, bytes_max: int = TEXT_BYTES
             taken += size
             return result
 
+        _caches.add(cached)
         return cast('F', cached)
 
     return decorate

@@ -72,8 +72,10 @@ async def list_reply(ctx: Context, kind: Kind, listed: ListResult) -> Reply:
         if ctx.audit.response_body:
             ctx.audit_reply = await list_reply(replace(ctx, form=replace(ctx.form, media=JSON)), kind, listed)
         name = protobuf_view(ctx.form)
-        for entry in [entry for entry in entries if entry.size > LONG_BYTES]:
+        slices = Slices(ctx)
+        for entry in [entry for entry in entries if entry.size > LONG_BYTES and entry.rendered(name) is None]:
             await prepare_protobuf(ctx, kind, entry)
+            await slices.spend(entry)
         known = [entry.rendered(name) for entry in entries]
         messages = await _encoded(ctx, entries, lambda entry: protobuf_message(kind, entry, ctx.form), known)
         return _protobuf_reply(ctx, kind, messages, meta)

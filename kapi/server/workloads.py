@@ -20,8 +20,8 @@ class WorkloadConnections:
 
     def __init__(self, env: Env) -> None:
         self._env = env
-        self._idle: list[tuple[tuple[str, str, Network], aiohttp.ClientSession]] = []
-        """The sessions with their keys, oldest first."""
+        self._idle: list[tuple[tuple[str, str, Network], aiohttp.ClientSession, float]] = []
+        """The sessions with their keys and the times of their last use, oldest first."""
         self._is_closed = False
 
     @asynccontextmanager
@@ -36,8 +36,9 @@ class WorkloadConnections:
         try:
             yield session
         finally:
-            self._idle.append((key, session))
-            if len(self._idle) > KEPT_MAX or self._is_closed:
+            now = self._env.clock.monotonic()
+            self._idle.append((key, session, now))
+            while self._idle and (len(self._idle) > KEPT_MAX or self._is_closed or self._idle[0][2] < now - IDLE_S):
                 await self._idle.pop(0)[1].close()
 
     async def close(self) -> None:

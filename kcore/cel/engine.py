@@ -63,7 +63,7 @@ class Budget:
         """Evaluate an expression and charge its cost. Raises CompileError, EvalError, OverBudget."""
         allowed = min(self.left, CALL_COST_MAX)
         afforded = effort.affordable(allowed)
-        frame = _Frame(dict(names), afforded, self)
+        frame = _Frame(dict(names), afforded, self, allowed - afforded)
         try:
             return _program(source)(frame)
         except RecursionError:
@@ -84,6 +84,8 @@ class _Frame:
     names: dict[str, Any]
     left: int
     budget: Budget
+    withheld: int
+    """The cost that CEL allows beyond `left`, but the running meter does not."""
 
 
 Step = Callable[[_Frame], Any]
@@ -303,7 +305,7 @@ def _charge_comparisons(f: _Frame, name: str, items: list[Any]) -> None:
         f.left -= price
         if f.left < 0:
             raise OverBudget
-    elif price > f.left:
+    elif price > f.left + f.withheld:
         f.budget.extras.add(('extras', name))
 
 

@@ -3,6 +3,7 @@
 import asyncio
 
 from kapi.memo import EXPIRY_S, BoundedCache, expire_memos
+from kcore.meta import patterns
 from kcore.sim import World
 from kcore.tasks import start_detached, stop
 
@@ -14,10 +15,12 @@ def test_a_memo_is_emptied_in_every_period():
         await asyncio.sleep(1)
         for namespace in 'ab':
             memo.keep(namespace, 1)
+            patterns.check(namespace)
             await asyncio.sleep(EXPIRY_S / 2)
             assert memo == {namespace: 1}
             await asyncio.sleep(EXPIRY_S / 2)
             assert memo == {}
+            assert patterns._compiled.cache_info().currsize == 0
         await stop(expiry)
 
     World(1).run(main())

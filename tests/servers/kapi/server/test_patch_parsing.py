@@ -34,13 +34,13 @@ async def test_a_patch_is_parsed_once(serve: Any, monkeypatch: pytest.MonkeyPatc
 async def test_a_repeated_patch_shares_nothing_with_its_first_attempt(
     serve: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    apply = Patch.__call__
+    apply = Patch._applied
 
     def twice(patch: Patch, old: Any) -> Any:
         apply(patch, clone(old))['metadata']['finalizers'].append('a.io/lost')
         return apply(patch, old)
 
-    monkeypatch.setattr(Patch, '__call__', twice)
+    monkeypatch.setattr(Patch, '_applied', twice)
     async with serve() as world:
         api = await world.user('admin', 'system:masters')
         await api.post(PODS, POD)
