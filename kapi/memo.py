@@ -40,8 +40,8 @@ class BoundedCache[K, V](dict[K, V]):
 async def expire_memos() -> NoReturn:
     """Empty all memos from time to time.
 
-    Their keys name namespaces, users, pod templates and the patterns and rules of definitions, which come and go. Otherwise a server would grow for hours,
-    until each memo is full of entries for deleted objects and former users.
+    Their keys name namespaces, users, pod templates and the rules of definitions, which come and go. Otherwise a server
+    would grow for hours, until each memo is full of entries for deleted objects and former users.
     """
     while True:
         await routine.sleep(EXPIRY_S)
