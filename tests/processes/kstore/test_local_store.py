@@ -64,7 +64,7 @@ async def test_each_fault_of_the_leader_moves_the_lead_and_the_history_is_checke
     assert await store.check() == 6
     await store.plot(tmp_path / 'run.svg')
     texts = re.findall(r'>([^<]+)</text>', (tmp_path / 'run.svg').read_text())
-    assert {'kill', 'freeze', 'cut', 'member 3', '3 recorded writes, 3 faults'} <= set(texts)
+    assert {'kill', 'freeze', 'cut', 'member 3', '3 attempts to write, 3 faults'} <= set(texts)
 
 
 @pytest.mark.parametrize('amount', [{'sync_s': 0.2}, {'delay_s': 0.1}, {'bits_per_s': 4e6}])

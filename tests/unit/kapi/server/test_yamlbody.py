@@ -8,10 +8,11 @@ import pytest
 import yaml
 
 from kapi.schemas.decode import MAX_DEPTH
+from kapi.schemas.sizes import VALUES_MAX
 from kapi.server import yamlbody
 from kapi.server.bodies import parse_object
 from kapi.server.negotiation import YAML
-from kapi.server.yamlbody import NODES_MAX, NotYaml
+from kapi.server.yamlbody import NotYaml
 
 EXAMPLES = {
     'scalars': ('a: 0777\nb: 0x1f\nc: yes\nd: 1.5\ne: ~\nf: "1"\ng: 2020-01-01\nh: !!str 5\ni: !!int "7"\nj: 1e3\n',
@@ -77,7 +78,7 @@ BROKEN = {
     'dashes': (b'- ' * 1_000_000, 'max depth'),
     'question marks': (b'? ' * 1_000_000, 'max depth'),
     'deep by aliases': (b'- &a0 []\n' + b''.join(b'- &a%d [*a%d]\n' % (i, i - 1) for i in range(1, 999)), 'max depth'),
-    'many values': (b'[' + b'1,' * 1_400_000 + b'1]', 'too many values: YAML may have 100000'),
+    'many values': (b'[' + b'1,' * 1_400_000 + b'1]', 'too many values: YAML may have 400032'),
     'a bomb': (b'- &a0 [x,x,x,x,x,x,x,x,x,x]\n' + b''.join(
         b'- &a%d [%s]\n' % (i, b','.join([b'*a%d' % (i - 1)] * 10)) for i in range(1, 9)), 'excessive aliasing'),
     'a long text many times': (b'[&a %b, %b]' % (b'x' * 1_000_000, b'*a, ' * 90_000), 'excessive aliasing'),
@@ -110,7 +111,7 @@ def test_yaml_may_be_nested_as_deeply_as_json():
 
 
 def test_json_sent_as_yaml_is_read_as_json_unless_a_key_is_repeated():
-    many = {f'k{i}': 'v' for i in range(NODES_MAX)}
+    many = {f'k{i}': 'v' for i in range(VALUES_MAX)}
     assert parse_object(orjson.dumps(many), YAML) == (many, '')
     value, told = parse_object(b'{"a": 1, "a": 2}', YAML)
     assert value == {'a': 2}

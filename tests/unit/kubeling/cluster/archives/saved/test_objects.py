@@ -219,7 +219,7 @@ def test_any_pod_needs_consent_where_the_machine_gives_no_namespaces(copied):
         lambda c: c.one(VOLUMES)['spec'].update(source='../../home'),
         lambda c: c.one('pods')['metadata'].update(uid='../../x'),
         lambda c: c.objects.update({'/elsewhere/pods/default/x': c.one('pods')}),
-        lambda c: c.one('secrets')['data'].update(big='x' * (2 << 20)),
+        lambda c: c.one('secrets')['data'].update(big='x' * (10 << 20)),
     ],
 )
 def test_an_object_that_no_cluster_can_have_stored_is_refused(copied, change):
