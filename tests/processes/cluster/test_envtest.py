@@ -10,6 +10,7 @@ import signal
 import ssl
 import subprocess
 import sys
+import urllib.error
 import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
@@ -69,8 +70,13 @@ class Suite:
 
         def is_healthy() -> bool:
             assert process.poll() is None
-            with contextlib.suppress(OSError), direct.open(health) as response:
-                return response.status == 200
+            with contextlib.suppress(OSError):
+                try:
+                    response = direct.open(health)
+                except urllib.error.HTTPError as error:
+                    response = error
+                with response:
+                    return response.status == 200
             return False
 
         argv = [program, *(f'--{name}={value}' for name, value in flags.items())]
