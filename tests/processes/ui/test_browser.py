@@ -77,7 +77,7 @@ def test_every_view_is_accessible_and_fits(
     for name, (address, text) in VIEWS.items():
         go(page, address)
         examine(name, text)
-    button(page, 'Go to').click()
+    button(page, 'Go to… Ctrl K').click()
     examine('palette', 'certificates.k8s.io')
     assert {name: found for name, found in problems.items() if found} == {}
 

@@ -87,10 +87,12 @@ def check(words: list[str], *, complete: bool) -> None:
             _kstore(args, complete)
         case 'store', _:  # the shell function of operations.md
             check(['python', '-m', 'kstore', *args], complete=complete)
-        case (('python' | 'python3'), ['-m', 'pdb', *rest]):
+        case ('python3.14', rest) | ('python', ['-P', *rest]) | (('python' | 'python3'), ['-m', 'pdb', *rest]):
             check(['python', *rest], complete=complete)
         case (('python' | 'python3'), ['-m', module, *rest]):
             _module(module, rest, complete)
+        case 'python', ['tour.py']:  # the blocks of first-store.md, which tests/processes/kstore/test_example.py runs
+            pass
         case (('python' | 'python3'), [file, *rest]):
             _argparse(next(ROOT.glob(f'examples/*/{file}'), ROOT / file), rest, complete)
         case _:
@@ -158,7 +160,7 @@ def _argparse(file: Path, args: list[str], complete: bool) -> None:
         _known_flags(args, set())  # without a parser to stop it, the script would run
         return
     method, parser, given = _parser(file, args)
-    if not complete and method == 'parse_args':
+    if not complete and method != 'parse_known_args':
         _known_flags(args, set(_options(parser)))
         return
     with contextlib.redirect_stderr(io.StringIO()) as complaint:
@@ -179,7 +181,7 @@ def _parser(file: Path, args: list[str]) -> tuple[str, argparse.ArgumentParser, 
 
     as_script = mock.patch.multiple(sys, argv=[str(file), *args], path=[*sys.path, str(file.parent)])
     try:
-        with stop('parse_args'), stop('parse_known_args'), as_script:
+        with stop('parse_args'), stop('parse_known_args'), stop('parse_intermixed_args'), as_script:
             runpy.run_path(str(file), run_name='__main__')
     except _Parsing as call:
         return call.args

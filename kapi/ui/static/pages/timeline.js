@@ -44,7 +44,7 @@ function Axis({ items, span, pick }) {
   const start = now - span;
   function mark([index, group]) {
     const problem = group.some(({ severity }) => severity === 'problem');
-    const others = group.length > 1 ? ` (${group.length} in all)` : '';
+    const others = group.length > 1 ? `, ${group.length > 99 ? 'over 99' : group.length} in all` : '';
     const label = `${timeOfDay(group[0].time)} ${group[0].message}${others}`;
     const left = `${(100 * Math.min(span, (index + 0.5) * slot - start)) / span}%`;
     return html`

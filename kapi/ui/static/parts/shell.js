@@ -61,8 +61,8 @@ function TopBar({ toggleMenu }) {
       <${Button} class="scope" icon="Layers" title="Choose namespaces (n)" onClick=${showNamespaces}>
         <span class="clip">${useCell(scope).join(', ') || 'All namespaces'}</span>
       <//>
-      <${Button} class="jump" icon="Search" label="Go to" onClick=${showPalette}>
-        <span class="wide-only">Go to…</span><kbd class="wide-only">Ctrl K</kbd>
+      <${Button} class="jump" icon="Search" label="Go to… Ctrl K" onClick=${showPalette}>
+        <span class="wide-only">Go to… </span><kbd class="wide-only">Ctrl K</kbd>
       <//>
       <span class="grow" role="status">${lost && html`<${Status} tone="bad" text="Reconnecting" />`}</span>
       ${creates && html`<${Button} class="quiet" icon="Plus" label="Create from YAML" onClick=${create} />`}
