@@ -99,7 +99,7 @@ def outlive(site, change, components, remedy):
     status = kctl('cluster', 'status', check=False)
     assert re.search(f'leader.*needs a restart.*{described}.*{remedy}', status, re.DOTALL), status
     assert 'has gone or changed' not in kctl('get', 'events', '-A')
-    assert 'The cluster has stopped.' in kctl('cluster', 'down')
+    assert 'cluster has stopped.' in kctl('cluster', 'down')
     logs = ''.join(log.read_text() for log in home.glob('.kubeling/logs/*.log'))
     assert re.findall(r'.*(?:ImportError|No module named|another release|died supervisor).*', logs) == []
 

@@ -148,7 +148,8 @@ async def test_after_a_single_failover_renewals_on_time_cost_no_entry(store: Any
 
 
 @simulated(members=3)
-async def test_a_lease_is_renewed_while_a_long_write_is_applied(store: Any) -> None:
+async def test_a_lease_is_renewed_while_a_long_write_is_applied(store: Any, monkeypatch) -> None:
+    monkeypatch.setattr('kstore.mvcc.store.BATCH_ROWS', 1)
     client = await store.native()
     await asyncio.gather(*(client.put(b'k%d' % n, b'') for n in range(50)))
     lease = await client.lease_grant(TTL_S)

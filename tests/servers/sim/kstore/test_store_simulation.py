@@ -73,10 +73,10 @@ def test_a_request_that_outlasts_the_clients_silence_timeout_is_answered_in_the_
             assert machine.member is not None
             read = machine.member.store.reading
 
-            def slow(query: Any) -> Any:
+            def slow(*query: Any) -> Any:
                 machine.host.pause()  # as a loop that computes for two seconds: no ping is answered either
                 loop.call_later(2.0, machine.host.resume, context=Context())
-                return read(query)
+                return read(*query)
 
             machine.member.store.reading = slow  # type: ignore[method-assign]
             asked = loop.time()
