@@ -116,6 +116,8 @@ async def test_a_store_of_level_1_is_raised_once_all_its_members_have_started(en
             store.start_old(i)
         client = await store.one(1)
         await client.put(b'/old', b'')
+        for i in store.addresses:  # or one could be killed before it has a log
+            await (await store.one(i)).revision()
         for i in store.addresses:
             store.kill_old(i)
         await store.start(1, 2)
