@@ -29,7 +29,8 @@ TOOLS = (
     'rm', 'setsid', 'sh', 'sleep', 'tar', 'test', 'touch', 'tr', 'true', 'tty', 'uname', 'unshare', 'wc',
 )  # fmt: skip
 MODULE_FILES = """
-import asyncio, concurrent.futures.thread, encodings.ascii, encodings.idna, http.server, json, ssl, sys, urllib.request
+import array, asyncio, concurrent.futures.thread, encodings.ascii, encodings.idna
+import http.server, json, ssl, sys, urllib.request
 for module in list(sys.modules.values()):
     print(getattr(module, '__file__', None) or '', getattr(module, '__cached__', None) or '', sep='\\n')
 print(*sys.modules['collections'].__path__)  # In 3.13, `collections.abc` puts another module in its own place.
