@@ -41,8 +41,6 @@ async def encoded(kind: Kind, obj: Obj, old: Obj | None, write: WriteContext, wo
     """
     stored = obj if kind.conversion is None else await kind.conversion.stored(obj)
     value = encode(stored, partial(_json, old=old))
-    if len(value) <= 2 * sizes.VALUES_MAX:  # each value takes two bytes
-        return value
     is_crowded = sizes.has_more_values(value) and sizes.has_more_values(value, _values_max(old))
     if len(value) <= VALUE_BYTES_MAX and not is_crowded:
         return value
