@@ -36,8 +36,11 @@ def worst_first(records: Sequence[Record]) -> list[Ratio]:
 
 
 def _judged(value: float, target: float | None) -> list[str]:
-    verdict = f'{"✓" if value <= target else "✗"} ≤ {target:g}' if target else ''
-    return [tables.number(value, 2), verdict]
+    shown = tables.number(value, 2)
+    if not target:
+        return [shown, '']
+    mark = '✓' if value <= target else '✗'
+    return [shown, f'{mark} ≤ {target:g}']
 
 
 def row_lines(ratios: Sequence[Ratio]) -> list[list[str]]:

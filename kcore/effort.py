@@ -1,7 +1,7 @@
 """Counts work that the size of its input does not bound, such as a CEL rule or the defaults of a schema.
 
-Such code calls `spend`. Whoever runs it may set `METER`, which ends the work at a limit. Without one nothing is
-counted. The unit is that of CEL's costs, about a quarter of a microsecond.
+Such code calls `spend`. The API server's `Worker` sets `METER`, and `spend` raises at its limit. Without a meter
+nothing is counted. The unit is that of CEL's costs, about a quarter of a microsecond.
 """
 
 from contextvars import ContextVar

@@ -248,7 +248,7 @@ class LocalStore:
 
     @_on_own_loop
     async def freeze(self, member: int) -> None:
-        """Stop a member by SIGSTOP. Its connections stay open, and it answers nobody."""
+        """Stop a member by SIGSTOP. Its connections stay open, but it sends no response."""
         victim = self._member(member)
         if not victim.is_running():
             self._store.raise_deaths()
@@ -339,7 +339,7 @@ class LocalStore:
         last = Recording(History(now=history.now), self._recording.journal, [])
         try:
             async with RecordingClient('the check', last, self.endpoints, self._env, deadline_s=WAIT_S) as client:
-                await client.range(FIRST_KEY, NO_END)  # a lost write would not show if nobody read its key again
+                await client.range(FIRST_KEY, NO_END)  # this last read of all keys reveals lost writes
                 moment = history.now()
                 recorded = [op if op.end < moment else replace(op, end=NEVER) for op in list(history.operations)]
                 await last.journal.reach(await StoreClient.revision(client))

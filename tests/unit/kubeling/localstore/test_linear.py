@@ -96,7 +96,7 @@ BAD = {
     'two swaps that both win': (
         'a wrong result', [ONE, TWO], [WON, op(2, 3, 'cas', A, 0, b'2', result=CasReply(3, True, None))],
     ),
-    'a swap that loses to nobody': (
+    'a swap that fails without a competing write': (
         'a wrong result', [], [op(1, 2, 'cas', A, 0, b'1', result=CasReply(1, False, None))],
     ),
     'a transaction seen in half': ('a wrong result', [[ONE, OTHER]], [BOTH, get(3, 4, 2, None, B)]),
