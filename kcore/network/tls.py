@@ -11,6 +11,8 @@ import asyncio
 import ssl
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import Any
+from weakref import WeakValueDictionary
 
 from kcore.env import Env
 from kcore.loggers import LibraryLogger
@@ -23,6 +25,32 @@ log = LibraryLogger('kcore.tls')
 
 class BadCertificate(BadSetting):
     """A certificate, key or CA file is unusable. The message names the files."""
+
+
+class _Certificate(dict[str, Any]):
+    """A decoded certificate. A plain dict cannot be referred to weakly."""
+
+
+_certificates: WeakValueDictionary[bytes, _Certificate] = WeakValueDictionary()
+"""The certificates of the open connections' peers, by their DER form."""
+
+
+class _Session(ssl.SSLObject):
+    """A connection that shares its peer's decoded certificate with the other connections of that peer.
+
+    The event loop keeps it for each connection. A private node's certificate names 256 addresses, and decodes to 45 kB.
+    """
+
+    _certificate: _Certificate
+    """It keeps the shared one alive."""
+
+    def getpeercert(self, binary_form: bool = False) -> Any:
+        encoded = super().getpeercert(binary_form=True)
+        if binary_form or encoded is None:
+            return encoded
+        self._certificate = _certificates.get(encoded) or _Certificate(super().getpeercert() or {})
+        _certificates[encoded] = self._certificate
+        return self._certificate
 
 
 class Identity:
@@ -83,6 +111,7 @@ class Identity:
         contents = self._contents()
         context = side()
         context.minimum_version = ssl.TLSVersion.TLSv1_2
+        context.sslobject_class = _Session
         self._sides[side] = contents, context
         return context
 

@@ -65,6 +65,26 @@ async def test_a_new_certificate_is_served_at_the_next_handshake(tmp_path: Path)
         assert await handshake(port, client) != before
 
 
+async def test_connections_to_one_server_share_its_decoded_certificate(tmp_path: Path):
+    env = Env.real()
+    authority = made(tmp_path)
+    client = Identity(env, authority.ensure(CLIENT), (authority.file,))
+    found = []
+    async with contextlib.AsyncExitStack() as stack:
+        for name in ('first', 'second'):
+            pair = authority.ensure(Leaf(name, name, serves=('127.0.0.1',)))
+            port = await stack.enter_async_context(listening(Identity(env, pair, (authority.file,)), env))
+            for _ in range(2):
+                reader, writer = await asyncio.open_connection('127.0.0.1', port, ssl=client.client())
+                await reader.readline()
+                stack.push_async_callback(writer.wait_closed)
+                stack.callback(writer.close)
+                found.append(writer.get_extra_info('peercert'))
+    assert [each['subject'][-1] for each in found[::2]] == [(('commonName', 'first'),), (('commonName', 'second'),)]
+    assert found[0] is found[1]
+    assert found[2] is found[3]
+
+
 async def test_clients_of_a_removed_authority_are_refused(tmp_path: Path):
     env = Env.real()
     old = made(tmp_path / 'old')
