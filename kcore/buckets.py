@@ -1,6 +1,7 @@
 """Histogram buckets as plain numbers, cheap enough for the path of every write and request."""
 
 from bisect import bisect_left
+from functools import cache
 from itertools import accumulate
 
 
@@ -26,5 +27,10 @@ class Buckets:
 
     def form(self) -> list[tuple[str, float]]:
         """The cumulative (upper bound, count) pairs that Prometheus expects. The last bound is infinite."""
-        names = [*(f'{b:g}' for b in self._bounds), '+Inf']
-        return list(zip(names, accumulate(self._counts), strict=True))
+        return list(zip(_names(self._bounds), accumulate(self._counts), strict=True))
+
+
+@cache
+def _names(bounds: tuple[float, ...]) -> tuple[str, ...]:
+    """The bounds as Go's client of Prometheus writes them."""
+    return *(f'{bound:g}' for bound in bounds), '+Inf'

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from prometheus_client import Counter, Gauge, ProcessCollector
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
-from prometheus_client.utils import floatToGoString
+from prometheus_client.samples import Sample
 
 from kapi.aggregation.aggregator import APISERVICE_PREFIX, Aggregator
 from kapi.flow.inflight import InFlight
@@ -145,9 +145,15 @@ def _counter(name: str, text: str, labels: Labels, series: Mapping[Labels, int])
 def _histogram(name: str, text: str, labels: Labels, series: Mapping[Labels, Buckets]) -> Iterator[Metric]:
     """A histogram, with one part for each set of labels. Collecting all at once would stall the server's requests."""
     for values, buckets in list(series.items()):  # requests add series during a scrape
-        family = HistogramMetricFamily(f'apiserver_{name}_seconds', text, labels=labels)
-        counts = [(floatToGoString(bound), count) for bound, count in buckets.form()]  # type: ignore[no-untyped-call]
-        family.add_metric(values, counts, buckets.total)
+        family = Metric(f'apiserver_{name}_seconds', text, 'histogram')
+        common = dict(zip(labels, values, strict=True))
+        counts = buckets.form()
+        bucket = f'{family.name}_bucket'
+        family.samples = [
+            *(Sample(bucket, common | {'le': bound}, count) for bound, count in counts),
+            Sample(f'{family.name}_count', common, counts[-1][1]),
+            Sample(f'{family.name}_sum', common, buckets.total),
+        ]
         yield family
 
 

@@ -41,7 +41,7 @@ async def test_requests_have_upstreams_verbs_and_scopes(api: Any) -> None:
         ('DELETE', 'namespace', '', '', '200'): 1,
     }
     buckets = await series(api, 'apiserver_request_sli_duration_seconds_bucket', 'verb', 'scope', 'le')
-    assert {(*key[:2], le) for key in counted for le in ('1.0', '5.0', '30.0')} <= buckets.keys()
+    assert {(*key[:2], le) for key in counted for le in ('1', '5', '30')} <= buckets.keys()
 
 
 async def test_rejections_open_watches_objects_and_certificates_are_counted(world: Any, api: Any) -> None:
@@ -52,7 +52,7 @@ async def test_rejections_open_watches_objects_and_certificates_are_counted(worl
         assert await series(api, 'apiserver_longrunning_requests', 'verb', 'scope') == {('WATCH', 'namespace'): 1}
     assert (await series(api, 'apiserver_storage_objects', 'resource'))['namespaces',] == 4
     left = await series(api, 'apiserver_client_certificate_expiration_seconds_bucket', 'le')
-    assert (left['43200.0',], left['86400.0',]) == (0, 6), 'the certificate of these six requests ends in a day'
+    assert (left['43200',], left['86400',]) == (0, 6), 'the certificate of these six requests ends in a day'
 
 
 async def test_requests_go_on_and_add_series_while_a_scrape_collects(world, api, monkeypatch):
