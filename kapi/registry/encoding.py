@@ -101,9 +101,11 @@ def _json(obj: Obj, old: Obj | None) -> bytes:
         raise
 
 
-async def rehearsed(kind: Kind, obj: Obj, kept: str) -> bytes:
-    """The `dry_run_value` in the storage version, so a failing conversion fails the dry run too."""
-    return dry_run_value(obj if kind.conversion is None else await kind.conversion.stored(obj), kept)
+async def rehearsed(kind: Kind, obj: Obj, old: Obj | None, kept: str) -> bytes:
+    """The `dry_run_value` in the storage version. A failing conversion and too deep a nesting fail the dry run too."""
+    stored = obj if kind.conversion is None else await kind.conversion.stored(obj)
+    _json(stored, old)
+    return dry_run_value(stored, kept)
 
 
 def dry_run_value(obj: Obj, kept: str) -> bytes:

@@ -84,7 +84,7 @@ async def _create_once(writer: Writer, attributes: Attributes, obj: Obj, write: 
             await writer.cache.fresh()
             if writer.cache.peek(key) is not None:
                 raise KeyExists(key)
-            return await converted(kind, CacheEntry(key, await rehearsed(kind, obj, 'resourceVersion'), 0))
+            return await converted(kind, CacheEntry(key, await rehearsed(kind, obj, None, 'resourceVersion'), 0))
         metadata.check_no_version(obj['metadata'])
         value = await encoded(kind, obj, None, write, writer.worker)
         reserved.is_sent = True

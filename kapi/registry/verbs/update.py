@@ -82,7 +82,7 @@ async def update(
         if finished:
             raise _Finished(current, old, new)
         if write.options.dry_run:
-            return await rehearsed(kind, new, 'selfLink')
+            return await rehearsed(kind, new, old, 'selfLink')
         value = unless_same(await encoded(kind, new, old, write, writer.worker), current.value, new, old)
         reserved.is_sent = True
         return value

@@ -47,6 +47,23 @@ async def test_each_depth_is_refused_or_can_be_read_in_every_form(custom):
         assert orjson.dumps(await event())
 
 
+async def test_a_dry_run_takes_the_same_depths_as_a_write(custom):
+    async def statuses(levels, params):
+        body = orjson.dumps(custom.obj(f'n{levels}', 0)).replace(b'"spec":0', b'"spec":' + nested(levels))
+        created = await custom.api.post(custom.path, body, params=params)
+        patched = await custom.api.patch(f'{custom.path}/old', b'{"spec":%b}' % nested(levels), params=params)
+        return created.status, patched.status
+
+    await custom.declare(definition())
+    await custom.api.post(custom.path, custom.obj('old', {}))
+    seen = set()
+    for levels in range(238, 252):
+        rehearsed = await statuses(levels, {'dryRun': 'All'})
+        assert rehearsed == await statuses(levels, {}), levels
+        seen.add(rehearsed)
+    assert seen == {(201, 200), (400, 400)}
+
+
 @pytest.mark.parametrize('text', [CSV, '\x01' * 2**20], ids=['quotes', 'control characters'])
 async def test_a_config_map_of_a_megabyte_is_stored_however_long_its_json_is(api, text):
     async with api.watch(f'{MAPS}?watch=1&fieldSelector=metadata.name=a', read_bufsize=2**23) as event:
