@@ -148,42 +148,33 @@ class Correlator:
 
         now: monotonic seconds. suffix: hexadecimal text that makes the Event's name unique.
         """
-        message = self._message(fact, now)
-        key = self._key(fact, message)
+        about = _object_key(fact.involved)
+        message = self._message(about, fact, now)
+        key = _event_key(about, fact, message)
         known = self._known.get(key)
         if known is None:
             known = _Known(f'{fact.involved.get("name", "")}.{suffix}', 0, fact.at)
         known.count += 1
         self._known.remember(key, known)
         # Rate-limit last, so that suppressed events still count.
-        return (known.name, self._event(fact, message, known), known.count) if self._allowed(fact, now) else None
+        if not self._allowed((*about, fact.type), now):
+            return None
+        return known.name, self._event(fact, message, known), known.count
 
     def forget(self, fact: Fact, message: str) -> None:
         """Forget an Event that has expired on the server, so that its next occurrence creates it again."""
-        self._known.forget(self._key(fact, message))
+        self._known.forget(_event_key(_object_key(fact.involved), fact, message))
 
     def forget_object(self, uid: str) -> None:
         for cache in (self._known, self._similar, self._buckets):
             cache.forget_object(uid)
 
-    def _key(self, fact: Fact, message: str) -> _Key:
-        """The cache key that all facts of one Event share. All combined messages of a reason have the same key."""
-        same = COMBINED if message.startswith(COMBINED) else message
-        field_path = str(fact.involved.get('fieldPath') or '')
-        return (*self._object_key(fact), field_path, fact.type, fact.reason, same)
-
-    def _object_key(self, fact: Fact) -> _Key:
-        ref = fact.involved
-        rest = (str(ref.get(k) or '') for k in ('kind', 'namespace', 'name', 'apiVersion'))
-        return str(ref.get('uid') or _named(ref)), *rest
-
-    def _allowed(self, fact: Fact, now: float) -> bool:
+    def _allowed(self, key: _Key, now: float) -> bool:
         """Whether the object's token bucket allows another event of this type.
 
         Each type has its own bucket, so that the warnings of a probe do not hide the restart that follows them.
         A bucket is kept as the time at which it was last empty.
         """
-        key = (*self._object_key(fact), fact.type)
         base = max(self._buckets.get(key, float('-inf')), now - BURST / REFILL_PER_S)
         after = base + 1 / REFILL_PER_S
         if after > now + 1e-6:
@@ -191,11 +182,11 @@ class Correlator:
         self._buckets.remember(key, after)
         return True
 
-    def _message(self, fact: Fact, now: float) -> str:
+    def _message(self, about: _Key, fact: Fact, now: float) -> str:
         if fact.action:  # never combined, and the server limits its bytes
             return fact.message.encode()[:MESSAGE_MAX].decode(errors='ignore')
         text = fact.message[:MESSAGE_MAX]
-        key = (*self._object_key(fact), fact.type, fact.reason)
+        key = (*about, fact.type, fact.reason)
         last, messages = self._similar.get(key) or (now, frozenset())
         if now - last > SIMILAR_WINDOW_S:
             messages = frozenset()
@@ -225,6 +216,17 @@ class Correlator:
             'lastTimestamp': format_time(fact.at),
             'count': known.count,
         }
+
+
+def _object_key(ref: Obj) -> _Key:
+    rest = [str(ref.get(k) or '') for k in ('kind', 'namespace', 'name', 'apiVersion')]
+    return str(ref.get('uid') or _named(ref)), *rest
+
+
+def _event_key(about: _Key, fact: Fact, message: str) -> _Key:
+    """The cache key that all facts of one Event share. All combined messages of a reason have the same key."""
+    same = COMBINED if message.startswith(COMBINED) else message
+    return (*about, str(fact.involved.get('fieldPath') or ''), fact.type, fact.reason, same)
 
 
 def reference(obj: Obj) -> Obj:

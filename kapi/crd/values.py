@@ -122,8 +122,9 @@ def _towards_unique_lists(props: SchemaProps) -> SchemaProps | None:
             below = _towards_unique_lists(props[word])
             if below:
                 kept[word] = below
-    named = {k: _towards_unique_lists(p) for k, p in (props.get('properties') or {}).items() if isinstance(p, dict)}
-    return kept | {'properties': named} if kept or any(named.values()) else None
+    fields = (props.get('properties') or {}).items()
+    named = {key: below for key, p in fields if isinstance(p, dict) and (below := _towards_unique_lists(p))}
+    return kept | {'properties': named} if kept or named else None
 
 
 def _is_unique(props: SchemaProps) -> bool:
@@ -135,9 +136,9 @@ def _repeats(towards: SchemaProps, value: Any) -> bool:
     if isinstance(value, dict):
         named = towards['properties']
         others = towards.get('additionalProperties')
-        for key, item in value.items():
+        for key in value if others else named.keys() & value:
             below = named.get(key, others)
-            if below and _repeats(below, item):
+            if below and _repeats(below, value[key]):
                 return True
     elif isinstance(value, list):
         if towards.get(LIST_TYPE) == 'map' and not all(isinstance(item, dict | None) for item in value):

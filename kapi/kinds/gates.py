@@ -286,9 +286,7 @@ def tree_of(paths: Iterable[Steps]) -> Tree:
 def _touches(value: Any, tree: Tree, old: Obj) -> bool:
     """Whether the value has any of the tree's gated paths. A part that `old` has too is skipped."""
     for holder in value if isinstance(value, list) else (value,):
-        for key in tree:
-            if key not in holder:
-                continue
+        for key in tree.keys() & holder:
             part = holder[key]
             below = tree[key]
             before = old.get(key)

@@ -18,6 +18,7 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import aclosing
 from contextvars import ContextVar
+from functools import lru_cache
 from heapq import heapify, heappop, heappush
 from typing import cast
 
@@ -69,6 +70,7 @@ BEFORE_WRITE: ContextVar[Callable[[str], Awaitable[None]] | None] = ContextVar('
 """The hook of fault rules. It gets each key that the current task is about to change, and may raise."""
 
 
+@lru_cache(32)  # one write asks several times for its key
 def resource_prefix(key: str) -> str:
     """The resource prefix of a store key, such as `/registry/pods/` or `/registry/apps/deployments/`.
 

@@ -31,15 +31,13 @@ class Resource:
     namespaced: bool = True
     optional: bool = field(default=False, compare=False, repr=False)
     """A custom resource whose definition may be absent. Its informers are empty meanwhile."""
+    api_version: str = field(init=False, compare=False, repr=False)
+    qualified: str = field(init=False, compare=False, repr=False)
+    """`deployments.apps`, `pods`: the form that error messages use."""
 
-    @property
-    def api_version(self) -> str:
-        return f'{self.group}/{self.version}' if self.group else self.version
-
-    @property
-    def qualified(self) -> str:
-        """`deployments.apps`, `pods`: the form that error messages use."""
-        return f'{self.plural}.{self.group}' if self.group else self.plural
+    def __post_init__(self) -> None:
+        object.__setattr__(self, 'api_version', f'{self.group}/{self.version}' if self.group else self.version)
+        object.__setattr__(self, 'qualified', f'{self.plural}.{self.group}' if self.group else self.plural)
 
     def path(self, namespace: str | None = None, name: str | None = None, subresource: str | None = None) -> str:
         """URL path, not yet quoted. Without `namespace` a namespaced resource is addressed across all namespaces.

@@ -36,7 +36,7 @@ def namespace_of(obj: AnyObj) -> str:
 
 
 def uid_of(obj: AnyObj) -> str:
-    return str(meta(obj).get('uid') or '')
+    return str((obj.get('metadata') or {}).get('uid') or '')
 
 
 def labels_of(obj: AnyObj) -> dict[str, str]:
@@ -53,7 +53,7 @@ def finalizers_of(obj: AnyObj) -> list[str]:
 
 def key_of(obj: AnyObj) -> str:
     """`namespace/name`, or `name` for a cluster-scoped object."""
-    m = meta(obj)
+    m = obj.get('metadata') or {}
     namespace = m.get('namespace')
     return f'{namespace}/{m["name"]}' if namespace else str(m['name'])
 
@@ -65,12 +65,12 @@ def split_key(key: str) -> tuple[str, str]:
 
 
 def deleting(obj: AnyObj) -> bool:
-    return bool(meta(obj).get('deletionTimestamp'))
+    return bool((obj.get('metadata') or {}).get('deletionTimestamp'))
 
 
 def controller_of(obj: AnyObj) -> dict[str, Any] | None:
     """The one owner reference with `controller: true`."""
-    refs: Iterable[Obj] = meta(obj).get('ownerReferences') or ()
+    refs: Iterable[Obj] = (obj.get('metadata') or {}).get('ownerReferences') or ()
     for ref in refs:
         if ref.get('controller'):
             return ref

@@ -5,7 +5,7 @@ Pure. All objects that share parts are read-only.
 
 from typing import Any
 
-import orjson
+from orjson import dumps
 
 
 def share(new: Any, model: Any) -> Any:
@@ -13,31 +13,16 @@ def share(new: Any, model: Any) -> Any:
 
     Changes `new`. Equal means the same JSON: 1, 1.0 and true differ. Both are what a JSON decoder makes.
     """
-    kind = type(new)
-    if new is model or kind is not type(model):
-        return new
-    if kind is str:
-        return model if new == model else new
-    if kind is dict:
-        if new == model and _same_json(new, model):
-            return model
+    if new is model or (new == model and dumps(new) == dumps(model)):
+        return model
+    if type(new) is dict is type(model):
         for key, value in new.items():
-            theirs = model.get(key)
-            if theirs is value or theirs is None:
-                continue
             if type(value) is str:  # most values are, and a call costs more than the comparison
-                if value == theirs:
+                if value == (theirs := model.get(key)):
                     new[key] = theirs
-            else:
+            elif (theirs := model.get(key)) is not value and theirs is not None:
                 new[key] = share(value, theirs)
-    elif kind is list:
-        if new == model and _same_json(new, model):
-            return model
+    elif type(new) is list is type(model):
         for at, (value, theirs) in enumerate(zip(new, model, strict=False)):
             new[at] = share(value, theirs)
     return new
-
-
-def _same_json(new: Any, model: Any) -> bool:
-    """Whether two values are the same JSON. Python's `==` takes True, 1 and 1.0 for equal."""
-    return orjson.dumps(new) == orjson.dumps(model)

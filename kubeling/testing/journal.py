@@ -162,8 +162,13 @@ class Journal(CacheObserver):
         self.seen.note(write.resource, write.namespace, write.name, event.value)
         if write.resource not in NOISY_RESOURCES:
             self._clock.note_change()
-        for call in reversed(self.calls[-RECENT_CALLS:]) if verb == 'create' else ():
-            if (call.resource, call.name) == (write.resource.partition('.')[0], write.name):
+        if verb == 'create':
+            self._note_creator(write)
+
+    def _note_creator(self, write: Write) -> None:
+        name = write.name
+        for call in reversed(self.calls[-RECENT_CALLS:]):
+            if call.name == name and call.resource == write.resource.partition('.')[0]:
                 call.created = call.verb in {'patch', 'update'} and write.namespace in {call.namespace, ''}
                 break
 
