@@ -42,6 +42,7 @@ def _compiled(pattern: str) -> Any:
         code, _, rest = e.args[0].decode(errors='replace').partition(': ')
         shown = f': `{rest}`' if rest else ''
         raise BadPattern(f'error parsing regexp: {_GO_WORDS.get(code, code)}{shown}') from None
+    re2.purge()  # the library's own cache would keep the pattern and its states after ours has let it go
     spend(len(pattern) + 2 * compiled.programsize)
     return compiled
 

@@ -15,12 +15,13 @@ def test_a_memo_is_emptied_in_every_period():
         await asyncio.sleep(1)
         for namespace in 'ab':
             memo.keep(namespace, 1)
-            patterns.check(namespace)
+            compiled = patterns._compiled(namespace)
             await asyncio.sleep(EXPIRY_S / 2)
             assert memo == {namespace: 1}
             await asyncio.sleep(EXPIRY_S / 2)
             assert memo == {}
             assert patterns._compiled.cache_info().currsize == 0
+            assert patterns._compiled(namespace) is not compiled, 'the library has a cache of its own'
         await stop(expiry)
 
     World(1).run(main())
