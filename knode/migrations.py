@@ -12,6 +12,7 @@ from typing import Any
 
 import structlog
 
+from kcore import presence
 from kcore.env import Env
 from kcore.statefile import Damaged, read_state, write_state
 from knode.images.layers import operations, unpacker
@@ -36,13 +37,13 @@ def drop_inherited(data_dir: Path) -> None:
     """
     if inheritance.passes_on(data_dir):
         for directory in [path for pattern in OWN_DIRECTORIES for path in data_dir.glob(pattern)]:
-            if directory.is_dir() and not directory.is_symlink():
+            if presence.is_dir(directory, follow_symlinks=False):
                 inheritance.pass_nothing_on(directory)
 
 
 def unrecorded_user_ids(config: NodeConfig) -> UserIdMode | None:
     """The kind of ids of data without a record, as 0.2.0 left them. It kept each kind's layers in their own folder."""
-    return next((kind for kind in KINDS if (config.layer_store / f'layers-{kind}').is_dir()), None)
+    return next((kind for kind in KINDS if presence.is_dir(config.layer_store / f'layers-{kind}')), None)
 
 
 async def add_checksums(config: NodeConfig, env: Env, ids: UserIdMode | None) -> None:

@@ -14,7 +14,7 @@ import structlog
 
 from kapi.admission.matching import CONFIGURATION_GROUP, STATIC_SUFFIX
 from kapi.errors import ApiError
-from kcore import goyaml, yamlplace
+from kcore import goyaml, presence, yamlplace
 from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, get_path, name_of, spec_of
@@ -73,7 +73,8 @@ class AdmissionManifests:
         if not self._disk.exists(directory):
             raise ValueError(f'{plugin}: there is no directory {directory}')
         paths = sorted(directory / name for name in self._disk.listdir(directory))
-        files = {p: self._disk.read(p) for p in paths if p.suffix.lower() in {'.yaml', '.yml', '.json'} and p.is_file()}
+        manifests = [path for path in paths if path.suffix.lower() in {'.yaml', '.yml', '.json'}]
+        files = {path: self._disk.read(path) for path in manifests if presence.is_file(path)}
         if files == self._read.get(plugin):
             return
         self._read[plugin] = files  # also if they are invalid, so that the error is logged once

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from kclient.blocking.errors import CommandError
-from kcore import goyaml, manifests
+from kcore import goyaml, manifests, presence
 from kcore.env import Env
 from kcore.env.disk import read_standard_input, read_whole
 from kcore.meta.objects import Obj
@@ -52,21 +52,36 @@ def _sources(files: Iterable[str], recursive: bool) -> Iterator[tuple[str, bytes
 
             yield name, _content(name, partial(read_whole, io.BytesIO(fetch(name, MANIFEST_BYTES_MAX + 1)), name))
             continue
-        paths = [name] if Path(name).exists() else sorted(glob.glob(name))
-        if not paths:
-            raise CommandError(f'the path "{name}" does not exist')
-        found = [file for path in map(Path, paths) for file in (_below(path, recursive) if path.is_dir() else [path])]
-        if not found:
-            raise CommandError(
-                f'error reading [{name}]: recognized file extensions are [{" ".join(sorted(MANIFEST_SUFFIXES))}]'
-            )
-        for file in found:
+        for file in _files(name, recursive):
             yield str(file), _content(str(file), partial(Env.real().disk.read, file))
 
 
+def _files(name: str, recursive: bool) -> list[Path]:
+    """The files that a path or a pattern names. Raises CommandError."""
+    found = []
+    try:
+        paths = [name] if presence.exists(Path(name)) else sorted(glob.glob(name))
+        for path in map(Path, paths):
+            found += _below(path, recursive) if presence.is_dir(path) else [path]
+    except OSError as e:
+        raise CommandError(f'{e.filename}: {e.strerror}') from None
+    if not paths:
+        raise CommandError(f'the path "{name}" does not exist')
+    if not found:
+        suffixes = ' '.join(sorted(MANIFEST_SUFFIXES))
+        raise CommandError(f'error reading [{name}]: recognized file extensions are [{suffixes}]')
+    return found
+
+
 def _below(directory: Path, recursive: bool) -> list[Path]:
-    entries = directory.rglob('*') if recursive else directory.iterdir()
-    return sorted(p for p in entries if p.suffix in MANIFEST_SUFFIXES and p.is_file())
+    """The manifests of a directory. Raises OSError if any may be missing, since `--prune` would delete its objects."""
+    found = []
+    for path in sorted(directory.iterdir()):
+        if recursive and presence.is_dir(path, follow_symlinks=False):
+            found += _below(path, recursive)
+        elif path.suffix in MANIFEST_SUFFIXES and presence.is_file(path):
+            found.append(path)
+    return found
 
 
 def _content(source: str, read_up_to: Callable[[int], bytes]) -> bytes:

@@ -18,6 +18,7 @@ from typing import IO
 
 import orjson
 
+from kcore import presence
 from kcore.meta.objects import Obj
 from knode.images.layers import limits, tar
 from knode.images.layers.errors import LayerError
@@ -71,7 +72,7 @@ def open_archive(source: Path | IO[bytes]) -> Iterator[list[ArchivedImage]]:
     """Open an archive and yield its images, which can be read until the block ends. Raises ImageError, OSError."""
     with ExitStack() as stack:
         lookup: Lookup
-        if isinstance(source, Path) and source.is_dir():
+        if isinstance(source, Path) and presence.is_dir(source):
             lookup = cache(partial(_file_in, source.resolve(), stack))
         else:
             file = stack.enter_context(source.open('rb')) if isinstance(source, Path) else source

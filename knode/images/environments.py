@@ -98,11 +98,12 @@ class Environments:
         home = self._shared / name
         link = self._root / name
         self._broken.add(name)
-        (link if link.is_symlink() else link / READY).unlink(missing_ok=True)  # before another container can find it
+        # This goes first, before another container can find the environment.
+        (link if presence.is_symlink(link) else link / READY).unlink(missing_ok=True)
         freed = await disk.offload(_remove, link) if disk.exists(link) else 0
         if disk.exists(home):
             async with held(self._shared / 'lock', name):
-                if not link.is_symlink():  # else a pod has asked for it again
+                if not presence.is_symlink(link):  # else a pod has asked for it again
                     disk.remove(home / NODES / self._node)
                 if not disk.listdir(home / NODES):
                     freed += await disk.offload(_remove, home)
@@ -167,7 +168,7 @@ def _short_hash(data: bytes) -> str:
 
 def _remove(home: Path) -> int:
     """Remove an environment or a link to one. Blocks. Returns the bytes freed."""
-    if home.is_symlink() or not presence.exists(home):
+    if presence.is_symlink(home) or not presence.exists(home):
         home.unlink(missing_ok=True)
         return 0
     (home / READY).unlink(missing_ok=True)

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import structlog
 
+from kcore import presence
 from kcore.env import Env
 from knode.localvolumes.reclaiming import live_pods
 from knode.localvolumes.store import Call, VolumeStore, run_operations
@@ -104,7 +105,7 @@ def _with_namespaces(ids: UserIdMode) -> UserIdMode:
 def recorded(directory: Path) -> UserIdMode | None:
     """The kind of ids with which a volume store or a node's directory was written; None for root's real ids."""
     record = directory / RECORD
-    text = os.readlink(record) if record.is_symlink() else ''
+    text = os.readlink(record) if presence.is_symlink(record) else ''
     return UserIdMode(text) if text in KINDS else None
 
 

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+from kcore import presence
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.tasks import start_detached, stop
@@ -52,7 +53,7 @@ class VolumeStore:
 
     def id(self) -> str:
         """The store's id; empty if the store was never opened."""
-        return os.readlink(self.root / '.id') if (self.root / '.id').is_symlink() else ''
+        return os.readlink(self.root / '.id') if presence.is_symlink(self.root / '.id') else ''
 
     def home(self, name: str) -> str:
         return str(self.root / name)

@@ -16,6 +16,7 @@ import stat
 from collections.abc import Collection
 from pathlib import Path
 
+from kcore import presence
 from kcore.meta.objects import Obj
 from knode.images.layers.removal import remove_tree
 from knode.logs.live import files
@@ -44,7 +45,7 @@ class LogDirectory:
         meta = pod['metadata']
         container = log.parent.name
         link = log.parent.parent
-        if not link.is_symlink():
+        if not presence.is_symlink(link):
             return
         files.create(log)
         folder = link.readlink().name
@@ -77,9 +78,9 @@ class LogDirectory:
         A mount point has mode 0, by which it is known once the machine's entry has gone. Raises OSError.
         """
         shown = {
-            p.name: p.is_dir()
+            p.name: presence.is_dir(p)
             for p in machine.glob('*')
-            if p.name not in OWN_LOG_FOLDERS and (p.is_dir() or p.is_file())
+            if p.name not in OWN_LOG_FOLDERS and (presence.is_dir(p) or presence.is_file(p))
         }
         for path in self.root.iterdir():
             mode = path.lstat().st_mode

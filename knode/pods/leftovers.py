@@ -5,6 +5,7 @@ Irreversible: this needs a reported terminal phase, and an eviction or disk pres
 
 from pathlib import Path
 
+from kcore import presence
 from kcore.meta.objects import Obj
 from knode.images.layers.removal import remove_tree
 from knode.pods.model import containers_of
@@ -26,7 +27,7 @@ def discard(pod: Obj, paths: PodPaths) -> None:
     for container, _ in containers_of(pod['spec']):
         work = paths.work(container['name'])
         # It is the home of a `host:` program, which could have put a link in its place.
-        for path in [work] if work.is_symlink() else list(work.glob('*')):
+        for path in [work] if presence.is_symlink(work) else list(work.glob('*')):
             if not path.name.startswith(TERMINATION_PREFIX):
                 _remove(path)
         for path in list((paths.logs / container['name']).glob('*.log.[0-9]*')):
@@ -35,7 +36,7 @@ def discard(pod: Obj, paths: PodPaths) -> None:
 
 def _remove(path: Path) -> None:
     """Remove a file, a tree or a link, but not what the link leads to."""
-    if path.is_dir() and not path.is_symlink():
+    if presence.is_dir(path, follow_symlinks=False):
         remove_tree(path)
     else:
         path.unlink(missing_ok=True)

@@ -48,7 +48,8 @@ class MemoryVolumes:
             log.warning('--memory-dir is not in memory, and is not used', directory=parent, file_system=system)
             return cls()
         link = data_dir / LINK
-        if not link.is_symlink() or Path(os.readlink(link)) != root:  # a full disk must not keep an agent from starting
+        # A link that is right stays, since a full disk must not keep an agent from starting.
+        if not presence.is_symlink(link) or Path(os.readlink(link)) != root:
             link.unlink(missing_ok=True)
             link.symlink_to(root)
         return cls(root)

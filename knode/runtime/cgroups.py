@@ -299,7 +299,7 @@ def _remove(group: Path) -> None:
 
 def _groups(group: Path) -> list[Path]:
     with contextlib.suppress(FileNotFoundError):
-        return [p for p in group.iterdir() if p.is_dir()]
+        return [p for p in group.iterdir() if presence.is_dir(p)]
     return []
 
 

@@ -20,6 +20,7 @@ from typing import Any, Literal, NamedTuple
 
 import structlog
 
+from kcore import presence
 from kcore.contracts import nodemounts
 from kcore.env import Env
 from knode.node.config import NodeConfig
@@ -86,7 +87,7 @@ def misfit(mounts: Sequence[nodemounts.NodeMount]) -> str:
         if outer:
             covered = sources[str(outer)] / node.relative_to(outer)
             there = next(path for path in (covered, *covered.parents) if os.path.exists(path))
-            fits &= there.is_dir() == (is_directory or there != covered)
+            fits &= presence.is_dir(there) == (is_directory or there != covered)
         if not fits:
             return f'{mount.machine} cannot be mounted at {node}: a file and a directory cannot cover each other'
         sources[mount.node] = mount.machine
@@ -136,7 +137,7 @@ class NodeRoot:
 
     def inside(self, link: Path) -> str:
         """The path in the node to which a pod's volume leads; empty for other volumes."""
-        if link.is_symlink() and link.readlink().is_relative_to(self.directory):
+        if presence.is_symlink(link) and link.readlink().is_relative_to(self.directory):
             return str('/' / link.readlink().relative_to(self.directory))
         return ''
 

@@ -114,7 +114,7 @@ class TracedNodeRoot(NodeRoot):
         while waiting:
             step = Path(os.path.normpath(resolved / waiting.pop(0).replace('//', '/')))
             source = Path(self._locate(step).source)
-            if not source.is_symlink():
+            if not presence.is_symlink(source):
                 resolved = step
                 continue
             links += 1

@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 from aiohttp import web
 
+from kcore import presence
 from kcore.env import Env
 from kcore.log import LOG_DESCRIPTOR
 from kcore.meta.times import parse_time
@@ -43,7 +44,7 @@ class NodeLogs:
     def _files(self) -> dict[str, Path]:
         """Every file that is served, by its name. A request's path never reaches the file system."""
         own = Path(f'/proc/self/fd/{self._log}').resolve()
-        files = {AGENT: own} if own.is_file() else {}
+        files = {AGENT: own} if presence.is_file(own) else {}
         for state in self._workers.states():
             pod = f'{state.key.replace("/", "_")}_{state.uid}'
             for record in (r for attempts in state.records().values() for r in attempts):

@@ -170,8 +170,9 @@ def lenient_file_calls(m: Module) -> Iterator[str]:
     if m.name.startswith(('kapi.', 'knode.', 'kstore.', 'kubeling.cluster.')) and not m.name.endswith('.adoption'):
         for node in m.nodes:
             if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute):
-                if node.func.attr == 'exists' and not node.args:
-                    yield f'{m.name}:{node.lineno} needs kcore.presence.exists'
+                is_of_path = not node.args and ast.unparse(node.func.value) != 'entry'  # a DirEntry raises
+                if node.func.attr in {'exists', 'is_dir', 'is_file', 'is_symlink'} and is_of_path:
+                    yield f'{m.name}:{node.lineno} needs kcore.presence.{node.func.attr}'
                 elif ast.unparse(node.func) == 'os.link' and 'follow_symlinks' not in {k.arg for k in node.keywords}:
                     yield f'{m.name}:{node.lineno} needs follow_symlinks'
 

@@ -1,14 +1,35 @@
-"""What a failing machine does: flipped bits, and a wrong clock."""
+"""What a failing machine does: flipped bits, unreadable files, and a wrong clock."""
 
+import contextlib
+import errno
+import os
 import random
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
+from unittest import mock
 
 from kcore.env import Clock
 
 DAY_S = 86_400
 YEAR_S = 365 * DAY_S
+
+
+@contextlib.contextmanager
+def unreadable(path: Path):
+    """Within the block, a file cannot be looked at, nor a directory be listed. Root has every permission."""
+
+    def failing(real):
+        def call(name, *args, **options):
+            if not isinstance(name, int) and os.fsdecode(name).rstrip('/') == str(path):
+                raise OSError(errno.EIO, os.strerror(errno.EIO), str(path))
+            return real(name, *args, **options)
+
+        return call
+
+    calls = {name: failing(getattr(os, name)) for name in ('stat', 'lstat', 'scandir', 'listdir')}
+    with mock.patch.multiple(os, **calls):
+        yield
 
 
 def flipped(data: bytes, bit: int) -> bytes:

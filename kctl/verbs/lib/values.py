@@ -121,9 +121,8 @@ def _entries(asked: dict[str, Any]) -> Iterator[tuple[str, bytes]]:
         elif equals:
             raise CommandError('cannot give a key name for a directory path')
         else:
-            yield from (
-                (f.name, read_argument_file(f)) for f in sorted(path.iterdir()) if f.is_file() and not f.is_symlink()
-            )
+            files = sorted(entry.name for entry in os.scandir(path) if entry.is_file(follow_symlinks=False))
+            yield from ((file, read_argument_file(path / file)) for file in files)
     for name in asked['env_files']:
         yield from _variables(name)
 

@@ -17,6 +17,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+from kcore import presence
 from kcore.contracts.registry import FOLDER
 from kcore.env import Disk
 from kcore.ip import join_address
@@ -86,7 +87,7 @@ class _Repository:
 
 def _former_ports(disk: Disk, images: Path) -> list[str]:
     file = images / FOLDER / FORMER_PORTS
-    return disk.read(file).decode(errors='replace').split()[-FORMER_PORTS_MAX:] if file.is_file() else []
+    return disk.read(file).decode(errors='replace').split()[-FORMER_PORTS_MAX:] if presence.is_file(file) else []
 
 
 def add_former_port(disk: Disk, images: Path, port: int) -> None:

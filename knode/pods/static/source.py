@@ -13,6 +13,7 @@ from typing import NoReturn
 import structlog
 
 from kclient.release import Release
+from kcore import presence
 from kcore.env import Env
 from kcore.env.disk import FileTooLarge
 from kcore.meta.objects import Obj
@@ -92,10 +93,10 @@ class StaticSource:
         found = dict[str, Obj]()
         errors = dict[str, str]()
         for name in self._env.disk.listdir(self._path):
-            if name.startswith('.') or not (self._path / name).is_file():
-                continue
             before = self._pods.get(name)
             try:
+                if name.startswith('.') or not presence.is_file(self._path / name):
+                    continue
                 data = self._env.disk.read(self._path / name, MANIFEST_BYTES_MAX)
                 if not data and before is None:  # just created
                     continue

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
 
+from kcore import presence
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from knode.node.linux import host
@@ -134,7 +135,7 @@ def _as_mounted(t: _Target, path: Path) -> Path | str:
     """The path by which the agent sees a claim's volume, which may be mounted only in the shim's namespace."""
     if not t.shim:
         return path
-    return f'/proc/{t.shim}/root{os.readlink(path) if path.is_symlink() else path}'
+    return f'/proc/{t.shim}/root{os.readlink(path) if presence.is_symlink(path) else path}'
 
 
 def _pod(node: Space, t: _Target) -> PodSpace:

@@ -36,7 +36,7 @@ def empty_dir_paths(state: PodState) -> list[Path]:
 def lost_volumes(state: PodState) -> set[str]:
     """The names of the volumes that lead to a directory in the machine's memory which is gone."""
     paths = (*volume_paths(state), *empty_dir_paths(state))
-    return {path.name for path in paths if path.is_symlink() and not presence.exists(path)}
+    return {path.name for path in paths if presence.is_symlink(path) and not presence.exists(path)}
 
 
 def is_possible(host: NodeServices, state: PodState) -> bool:
@@ -53,7 +53,7 @@ def mount_points(host: NodeServices, state: PodState) -> dict[str, int]:
     shared = state.paths.root / SHARED
     paths = [state.paths.root / OWN, shared, *volume_paths(state)]
     for path in paths:
-        if path.is_symlink():  # an older agent kept it elsewhere
+        if presence.is_symlink(path):  # an older agent kept it elsewhere
             path.unlink()
         elif presence.exists(path) and os.listdir(path):
             remove_tree(path)
@@ -65,7 +65,7 @@ def mount_points(host: NodeServices, state: PodState) -> dict[str, int]:
 def remove_mount_points(state: PodState) -> None:
     """Remove the empty directories on which a sandbox with namespaces held volumes. They would be filled on disk."""
     for path in (*volume_paths(state), *empty_dir_paths(state)):
-        if path.is_dir() and not path.is_symlink() and not os.listdir(path):
+        if presence.is_dir(path, follow_symlinks=False) and not os.listdir(path):
             path.rmdir()
 
 

@@ -17,7 +17,7 @@ from typing import NoReturn
 import structlog
 
 from kclient.errors import ClientError
-from kcore import routine
+from kcore import presence, routine
 from kcore.contracts.pace import MISSING_VOLUME, MOUNT_RETRY_MAX_S, first_sync_after
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -354,7 +354,7 @@ class Volumes:
         await self._leave_view()
         for name in self._host.env.disk.listdir(self._paths.volumes):
             path = self.path(name)
-            if path.is_symlink():
+            if presence.is_symlink(path):
                 path.unlink()
         self._host.memory.remove(self._paths.uid)
 

@@ -15,6 +15,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
+from kcore import presence
 from knode.node.errors import VolumeError
 from knode.node.linux import host
 
@@ -63,7 +64,7 @@ def write(
     """
     payload = {os.fsdecode(name.encode()): file for name, file in payload.items()}  # UTF-8 in the agent's every locale
     wanted = dict(payload) if gid is None else {name: file.shared() for name, file in payload.items()}
-    old = (directory / '..data').is_dir()
+    old = presence.is_dir(directory / '..data')
     if not old:
         _make_root(directory, mode, gid)
     make_mount_points(directory, nested)
@@ -126,7 +127,7 @@ def _link(directory: Path, payload: Payload, nested: Collection[str]) -> None:
     wanted = {PurePosixPath(name).parts[0] for name in payload}
     present = {name for name in os.listdir(directory) if not name.startswith('..')}
     for name in present - wanted:
-        if name not in nested and (directory / name).is_symlink():
+        if name not in nested and presence.is_symlink(directory / name):
             os.unlink(directory / name)
     for name in wanted - present:
         os.symlink(f'..data/{name}', directory / name)

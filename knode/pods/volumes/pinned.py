@@ -10,6 +10,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 
+from kcore import presence
 from knode.images.layers.removal import remove_tree
 from knode.runtime.driver import Mount
 
@@ -31,7 +32,7 @@ def _linked(mount: Mount, name: str) -> Mount:
     remove_tree(directory)  # of the container's previous attempt
     directory.mkdir(parents=True)
     original = (volume / mount.sub_path).resolve()
-    if original.is_dir():
+    if presence.is_dir(original):
         shutil.copytree(original, directory / 'content', copy_function=_link)
     else:
         os.link(original, directory / 'content', follow_symlinks=False)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
 from kclient.kubefile import SECTIONS, syntax_error
-from kcore import filelocks, goyaml
+from kcore import filelocks, goyaml, presence
 from kcore.env import Env
 from kcore.meta.objects import Obj, get_path
 from kubeling.cluster.errors import ClusterError
@@ -71,7 +71,7 @@ def remove(paths: Iterable[Path], find: Callable[[Obj], Entries], env: Env) -> N
 
 def read(path: Path, env: Env) -> Obj:
     """Read a kubeconfig file. A missing file counts as an empty one. Raises ClusterError."""
-    if os.path.exists(path) and not path.is_file() and path != Path(os.devnull):
+    if os.path.exists(path) and not presence.is_file(path) and path != Path(os.devnull):
         raise ClusterError(f'{path} is not a regular file.')
     try:
         text = env.disk.read(path) if env.disk.exists(path) else b''

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import IO
 
+from kcore import presence
 from kcore.env import Env
 from kubeling.cluster.container import surroundings
 from kubeling.cluster.container.engine import Engine
@@ -77,7 +78,7 @@ def _write_folder(files: dict[str, bytes], folder: Path, env: Env) -> None:
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         env.disk.replace(folder / name, content, sync=False)
     for path in folder.rglob('*'):  # the image keeps these modes, and each user must be able to read it
-        path.chmod(0o755 if path.is_dir() else 0o644)
+        path.chmod(0o755 if presence.is_dir(path) else 0o644)
 
 
 def _write_archive(files: dict[str, bytes], stream: IO[bytes]) -> None:

@@ -74,9 +74,9 @@ def _is_seen(engine: Engine, image: str, path: Path) -> bool:
     options = ['--rm', '--pull=never', '--network=none', *engine.run_options(own_network=False)]
     with contextlib.ExitStack() as stack:
         # Only an empty folder gets a marker, because a new file would wake the tools that watch a build context.
-        if path.is_dir() and not os.listdir(path) and os.access(path, os.W_OK):
+        if presence.is_dir(path) and not os.listdir(path) and os.access(path, os.W_OK):
             stack.enter_context(tempfile.NamedTemporaryFile(dir=path, prefix='.kubeling-'))
-        names = os.listdir(path)[:ENTRIES_COMPARED] if path.is_dir() else []
+        names = os.listdir(path)[:ENTRIES_COMPARED] if presence.is_dir(path) else []
         script = 'for name; do [ -e "$0/$name" ] || [ -L "$0/$name" ] || echo "$name"; done'
         try:
             mount = mount_option('bind', path, OUTSIDE)
@@ -93,10 +93,10 @@ def for_command(names: Iterable[str | Path], data: Path) -> Iterator[Path]:
     for name in names:
         path = Path(os.path.abspath(name))
         for form in {path, path.resolve()}:
-            if form.is_dir() or (presence.exists(form) and not is_shareable(form.parent, data)):
+            if presence.is_dir(form) or (presence.exists(form) and not is_shareable(form.parent, data)):
                 yield form
             else:
-                yield next(folder for folder in form.parents if folder.is_dir())
+                yield next(folder for folder in form.parents if presence.is_dir(folder))
 
 
 def for_cluster(settings: ClusterSettings) -> Iterator[Path]:

@@ -7,7 +7,7 @@ inside one of those folders goes too.
 import re
 from pathlib import Path
 
-from kcore import gitignore
+from kcore import gitignore, presence
 from kcore.contracts import gaps
 from kcore.env import Env, is_full
 from kubeling.cluster.errors import ClusterError
@@ -76,21 +76,21 @@ def note_earlier(data: Path, env: Env) -> None:
 
 
 def _is_empty(path: Path) -> bool:
-    return path.is_dir() and not path.is_symlink() and not any(path.iterdir())
+    return presence.is_dir(path, follow_symlinks=False) and not any(path.iterdir())
 
 
 def _is_own(path: Path, env: Env) -> bool:
     if path.name == gitignore.FILE:
         return gitignore.is_ours(env.disk, path.parent)
     if path.name == CONFIG_FILE:
-        return path.is_symlink()
+        return presence.is_symlink(path)
     match = OWN.fullmatch(path.name)
     if not match:
         return path.name == EARLIER_FILE
     role = match['role'] or match['store']
     if not role:
         return True
-    return path.is_dir() and (not (names := {p.name for p in path.iterdir()}) or bool(names & CONTENTS[role]))
+    return presence.is_dir(path) and (not (names := {p.name for p in path.iterdir()}) or bool(names & CONTENTS[role]))
 
 
 def remove(data: Path, env: Env, backups: tuple[str, ...] = ()) -> list[str]:
@@ -113,7 +113,7 @@ def remove(data: Path, env: Env, backups: tuple[str, ...] = ()) -> list[str]:
     ]
     try:
         for path in paths:
-            if path.is_dir() and not path.is_symlink():
+            if presence.is_dir(path, follow_symlinks=False):
                 remove_tree(path)
             path.unlink(missing_ok=True)
         if not kept:

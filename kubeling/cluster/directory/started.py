@@ -11,6 +11,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from kcore import presence
 from kcore.env import Env
 from kcore.folders import user_folder
 
@@ -65,7 +66,7 @@ def directories(env: Env) -> list[Path]:
 
 def is_foreign(data: Path, env: Env) -> bool:
     """Whether a directory has files, and this user has neither started it nor runs it now."""
-    has_files = data.is_dir() and (not os.access(data, os.R_OK) or {*env.disk.listdir(data)} - {LOCK_FILE})
+    has_files = presence.is_dir(data) and (not os.access(data, os.R_OK) or {*env.disk.listdir(data)} - {LOCK_FILE})
     if not has_files or _is_recorded(data, env):
         return False
     from kubeling.cluster.directory.supervisors import users_of  # noqa: PLC0415 — loads psutil

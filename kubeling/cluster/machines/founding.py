@@ -15,6 +15,7 @@ from typing import Any
 import orjson
 
 from kapi.storage.compression import compressed, expanded
+from kcore import presence
 from kcore.env import Env
 from kcore.meta.objects import get_path
 from kcore.tasks import start
@@ -133,7 +134,7 @@ async def take_over(old: Layout, given: Overrides, env: Env) -> MachineLayout:
         )
     for n in range(2, old.settings.nodes + 1):
         for file in env.disk.listdir(old.manifests(n)):
-            if not file.startswith('.') and (old.manifests(n) / file).is_file():  # agents ignore the others
+            if not file.startswith('.') and presence.is_file(old.manifests(n) / file):  # agents ignore the others
                 shutil.copy(old.manifests(n) / file, layout.manifests(1) / f'{old.node_name(n)}-{file}')
     layout.save(env)
     return layout

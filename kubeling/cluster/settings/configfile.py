@@ -83,7 +83,7 @@ def adopted(data: Path, given: Path | None, options: Collection[str], env: Env) 
     own = data / CONFIG_FILE
     if given is not None and given.resolve() == own.resolve():
         given = None
-    if given is not None and presence.exists(own) and not own.is_symlink():
+    if given is not None and presence.exists(own) and not presence.is_symlink(own):
         raise ClusterError(f'--config: {own} is the configuration of this directory; move it away first.')
     if given is None:
         _mention_unused(own)
@@ -100,7 +100,7 @@ def adopted(data: Path, given: Path | None, options: Collection[str], env: Env) 
 def _mention_unused(own: Path) -> None:
     """Say that a configuration file in the working directory is not read by itself."""
     here = Path(CONFIG_FILE)
-    if not here.is_file() or here.resolve() in (own.resolve(), _user_file().resolve()):
+    if not presence.is_file(here) or here.resolve() in (own.resolve(), _user_file().resolve()):
         return
     instead = f'the cluster has {own.resolve()}' if presence.exists(own) else f'`--config {here}` would use it'
     print(f'! {here} in this directory is not read; {instead}.', file=sys.stderr)

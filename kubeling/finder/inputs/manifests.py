@@ -8,7 +8,7 @@ from typing import Any
 
 from kclient.blocking.errors import CommandError
 from kclient.blocking.manifests import MANIFEST_SUFFIXES, Manifest
-from kcore import goyaml
+from kcore import goyaml, presence
 from kcore.meta.objects import Obj, get_path, name_of, namespace_of
 from kubeling import files
 from kubeling.finder.inputs import certificates, charts, templates, unserved
@@ -85,7 +85,7 @@ def _read(path: Path, remarks: list[str]) -> Iterator[Manifest | Path]:
     if charts.is_chart(path):
         yield path
         return
-    if not path.is_dir():
+    if not presence.is_dir(path):
         yield from read_source(str(path))
         return
     roots = [] if path.name in SAMPLE_FOLDERS else _kustomize_roots(path)
@@ -99,7 +99,7 @@ def _read(path: Path, remarks: list[str]) -> Iterator[Manifest | Path]:
     for file in sorted(file for folder in plain for file in folder.rglob('*')):
         if any(map(file.is_relative_to, inner_charts)):
             continue
-        if file.suffix in MANIFEST_SUFFIXES and file.name not in KUSTOMIZATIONS and file.is_file():
+        if file.suffix in MANIFEST_SUFFIXES and file.name not in KUSTOMIZATIONS and presence.is_file(file):
             read_documents(file)  # broken YAML is an error, while a file of another purpose is not
             try:
                 yield from read_source(str(file))

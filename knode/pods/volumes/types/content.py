@@ -60,13 +60,14 @@ def _in_memory(volume: Volume, path: Path) -> Path | None:
     inside = held.reach(volume.state, path)
     if inside:
         return inside
-    if held.is_possible(volume.host, volume.state) and not (path.is_symlink() or presence.exists(path / '..data')):
+    is_made = presence.is_symlink(path) or presence.exists(path / '..data')
+    if not is_made and held.is_possible(volume.host, volume.state):
         return None
     memory = volume.host.memory.directory(volume.state.uid)
     home = memory / path.name if memory else path
-    if path.is_dir() and not path.is_symlink():  # an agent without memory has made it, and containers see it
+    if presence.is_dir(path, follow_symlinks=False):  # an agent without memory has made it, and containers see it
         return path
-    if not path.is_symlink() or Path(os.readlink(path)) != home:
+    if not presence.is_symlink(path) or Path(os.readlink(path)) != home:
         path.unlink(missing_ok=True)
         if memory:
             path.parent.mkdir(parents=True, exist_ok=True)

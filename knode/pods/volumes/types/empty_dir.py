@@ -22,7 +22,7 @@ async def empty_dir(volume: Volume) -> None:
         raise VolumeError(f'emptyDir medium {medium} is not supported by this node')
     if medium not in {'', 'Memory'}:
         raise VolumeError(f'unknown storage medium "{medium}"')
-    if path.is_symlink() and not (volume.state.driver.capabilities.is_traced and presence.exists(path)):
+    if presence.is_symlink(path) and not (volume.state.driver.capabilities.is_traced and presence.exists(path)):
         path.unlink()  # the machine's memory was cleared, or the sandbox holds the volume now
     if medium and volume.state.driver.capabilities.is_traced and not presence.exists(path):
         path = _in_shared_memory(volume)

@@ -74,7 +74,7 @@ def _has(other: PodState, volume: Volume, target: Path) -> bool:
         if not claim or spec['name'] not in volumes_used_as(other.pod, 'volumeMounts'):
             continue
         path = other.paths.volumes / spec['name']
-        if path.is_symlink() and path.readlink() == target:
+        if presence.is_symlink(path) and path.readlink() == target:
             return True
         if (namespace_of(other.pod), claim) == wanted and presence.exists(path):  # a disk has a directory and no link
             return True

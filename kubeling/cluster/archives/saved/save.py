@@ -106,7 +106,7 @@ def save(layout: Layout, path: Path, env: Env, say: Callable[[str], None]) -> li
 def _require_replaceable(path: Path) -> None:
     if not presence.exists(path):
         return
-    if path.is_file():
+    if presence.is_file(path):
         with path.open('rb') as stream:
             if stream.read(len(file.MAGIC)) in {file.MAGIC, b''}:
                 return

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from kclient.api import Client
 from kclient.kubeconfig import load
-from kcore import gitignore, imports
+from kcore import gitignore, imports, presence
 from kcore.counts import counted
 from kcore.env import Env
 from kcore.ip import join_ranges
@@ -271,7 +271,7 @@ def _undone(layout: Layout, env: Env, *, keep_directory: bool) -> Iterator[None]
     except BaseException:
         release.forget(layout, env)
         for path in sorted({*data.iterdir(), *run.iterdir()} - before, reverse=True):
-            remove_tree(path) if path.is_dir() else path.unlink()
+            remove_tree(path) if presence.is_dir(path) else path.unlink()
         with contextlib.suppress(OSError):  # it has other files
             run.rmdir()
             own = [gitignore.FILE, '.lock'] if gitignore.is_ours(env.disk, data) else ['.lock']

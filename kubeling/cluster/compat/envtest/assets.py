@@ -28,7 +28,8 @@ def asked(start: Path, env: Env) -> tuple[int, str] | None:
         return int(found[1]), VARIABLE
     for folder in (start, *start.parents):
         for name, pattern in _FILES.items():
-            text = env.disk.read(folder / name).decode('utf-8-sig', 'replace') if (folder / name).is_file() else ''
+            file = folder / name
+            text = env.disk.read(file).decode('utf-8-sig', 'replace') if presence.is_file(file) else ''
             minors = pattern.findall(text)
             if minors:
                 return int(minors[-1]), os.path.relpath(folder / name, start)  # `replace` follows `require`

@@ -10,6 +10,7 @@ import shutil
 import stat
 from pathlib import Path
 
+from kcore import presence
 from kcore.contracts.registry import NAMES_FOLDER
 from kcore.env import Env
 from kcore.folders import user_folder
@@ -88,7 +89,7 @@ def export_logs(layout: Layout, folder: Path) -> None:
         sources[folder / layout.node_name(n) / 'pods'] = layout.data / f'node-{n}' / 'log' / 'pods'
     for target, source in sources.items():
         target.mkdir(parents=True, exist_ok=True)
-        for parent, _, files, parent_fd in os.fwalk(source) if source.is_dir() else ():
+        for parent, _, files, parent_fd in os.fwalk(source) if presence.is_dir(source) else ():
             below = target / os.path.relpath(parent, source)
             below.mkdir(exist_ok=True)
             for file in files:

@@ -6,6 +6,7 @@ from functools import partial
 from pathlib import Path
 
 from kclient.kubefile import SECTIONS
+from kcore import presence
 from kcore.env import Env
 from kcore.ip import join_address
 from kcore.meta.objects import Obj, get_path
@@ -55,14 +56,14 @@ def _files(given: str) -> list[Path]:
 def target(given: str) -> Path:
     """The file that kind would write: the given one, else the first of $KUBECONFIG that exists, else its last."""
     files = _files(given)
-    return next((path for path in files if path.is_file()), files[-1])
+    return next((path for path in files if presence.is_file(path)), files[-1])
 
 
 def check(path: Path, data: Path, env: Env) -> None:
     """Raise ClusterError if the file is unusable, or if another cluster has the name in it."""
     _require_free(path, data, env, merging.read(path, env))
     folder = next(folder for folder in path.parents if os.path.exists(folder))
-    if path != Path(os.devnull) and not (folder.is_dir() and os.access(folder, os.W_OK)):
+    if path != Path(os.devnull) and not (presence.is_dir(folder) and os.access(folder, os.W_OK)):
         raise ClusterError(f'{path} cannot be written in {folder}; name another file with --kubeconfig.')
 
 

@@ -15,6 +15,7 @@ from kapi.server.schemas import Schemas
 from kcore.features.gates import gates_of
 from kcore.meta.objects import Obj
 from kcore.tasks import BadSetting
+from tests.support.damage import unreadable
 from tests.support.kapi.admission.webhooks import CORE, GROUP, RULE, Hook, binding, configuration, hook  # noqa: F401
 
 NAME = 'guard.static.k8s.io'
@@ -75,6 +76,15 @@ async def test_files_guard_the_policies_of_the_api_and_are_reloaded_while_they_a
             configured(tmp_path, ValidatingAdmissionPolicy=[policy(expression), BOUND])
             world.server.manifests.reload()
             assert (await api.post(f'{GROUP}/validatingadmissionpolicybindings', binding('Deny'))).status == status
+
+
+async def test_a_policy_stays_while_its_file_cannot_be_looked_at(serve, tmp_path):
+    file = configured(tmp_path, ValidatingAdmissionPolicy=[policy(), BOUND])
+    async with serve(admission_control_config_file=file) as world:
+        api = await world.user('admin', 'system:masters')
+        with unreadable(tmp_path / VALIDATING / 'a.yaml'):
+            world.server.manifests.reload()
+        assert (await api.post(f'{GROUP}/validatingadmissionpolicybindings', binding('Deny'))).status == 422
 
 
 SERVICE = {

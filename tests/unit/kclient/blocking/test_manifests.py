@@ -9,6 +9,7 @@ import pytest
 from kclient.blocking import manifests
 from kclient.blocking.errors import CommandError
 from kcore.env import Env
+from tests.support.damage import unreadable
 
 HEAD = 'apiVersion: v1\nkind: ConfigMap\n'
 
@@ -96,3 +97,13 @@ def test_python_values_that_json_lacks_become_text_and_bytes_are_refused():
     assert manifests.jsonable({80: plain, True: PurePosixPath('/data')}, 'dict') == {'80': plain, 'true': '/data'}
     with pytest.raises(CommandError, match='dict: binary values must be base64 text'):
         manifests.jsonable({'data': {'key': b'raw'}}, 'dict')
+
+
+@pytest.mark.parametrize('broken', ['b.yaml', 'below', 'below/c.yaml'])
+def test_a_directory_is_read_whole_or_not_at_all(tmp_path, broken):
+    (tmp_path / 'below').mkdir()
+    for name in ('a.yaml', 'b.yaml', 'below/c.yaml'):
+        (tmp_path / name).write_text(f'{HEAD}metadata: {{name: {PurePosixPath(name).stem}}}')
+    assert [each.name for each in manifests.read([str(tmp_path)], recursive=True)] == ['a', 'b', 'c']
+    with unreadable(tmp_path / broken), pytest.raises(CommandError, match=f'{broken}: Input/output error'):
+        manifests.read([str(tmp_path)], recursive=True)

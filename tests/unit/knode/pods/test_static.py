@@ -20,6 +20,7 @@ from knode.pods.static.manifest import (
 )
 from knode.pods.static.source import StaticSource
 from scripts.lab.waiting import WITHIN_S
+from tests.support.damage import unreadable
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)
 WEB = b"""
@@ -144,6 +145,18 @@ async def test_the_pods_are_incomplete_while_a_file_has_never_been_readable(env,
             assert (await told.next(), told.is_complete) == ([], False)
         (tmp_path / 'web.yaml').write_bytes(WEB)
         assert (await told.next(), told.is_complete) == (['web-n'], True)
+        following.cancel()
+
+
+async def test_a_pod_stays_while_its_file_cannot_be_looked_at(env, tmp_path, monkeypatch):
+    told = Told()
+    (tmp_path / 'web.yaml').write_bytes(WEB)
+    async with asyncio.TaskGroup() as group:
+        following = group.create_task(StaticSource(env, tmp_path, 'n', told, told.warn).run())
+        assert await told.next() == ['web-n']
+        with unreadable(tmp_path / 'web.yaml'):
+            (tmp_path / 'other.yaml').write_bytes(WEB.replace(b'web', b'other'))
+            assert sorted(await told.next()) == ['other-n', 'web-n']
         following.cancel()
 
 
