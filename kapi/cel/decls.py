@@ -6,7 +6,7 @@ Limits that are not declared follow from the largest request. Source: apiserver 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from kapi.schemas.structural import EMBEDDED_RESOURCE, INT_OR_STRING, SchemaProps
+from kapi.schemas.props import EMBEDDED_RESOURCE, INT_OR_STRING, SchemaProps
 from kcore.cel.names import escape, unescape
 
 REQUEST_BYTES = 3 * 1024 * 1024

@@ -10,7 +10,8 @@ from functools import lru_cache, partial
 from typing import Any
 
 from kapi.cel.decls import Decl
-from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, SchemaProps, WholeFloat, child_schema
+from kapi.schemas.props import INT_OR_STRING, LIST_KEYS, LIST_TYPE, SchemaProps, child_schema
+from kapi.schemas.pruning import WholeFloat
 from kcore.cel.library.times import Timestamp, duration, timestamp
 from kcore.cel.names import RESERVED_WORDS, escape
 from kcore.cel.types import STRING, Type, list_of, map_of

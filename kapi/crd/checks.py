@@ -19,15 +19,9 @@ from kapi.crd.values import MISSING, Judge
 from kapi.registry.broken import forbidden, invalid
 from kapi.registry.strategy import Invalid
 from kapi.schemas.builtin import builtin_definitions
+from kapi.schemas.props import EMBEDDED_RESOURCE, LIST_TYPE, PRESERVE_UNKNOWN, TYPE_META, SchemaProps
+from kapi.schemas.pruning import unknown_field_errors
 from kapi.schemas.sizes import in_path
-from kapi.schemas.structural import (
-    EMBEDDED_RESOURCE,
-    LIST_TYPE,
-    PRESERVE_UNKNOWN,
-    TYPE_META,
-    SchemaProps,
-    unknown_field_errors,
-)
 from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 

@@ -10,7 +10,8 @@ from kapi.crd.strategy import CustomStrategy
 from kapi.registry.catalog import version_rank
 from kapi.registry.conversion import Definition
 from kapi.registry.kind import STANDARD_VERBS, Kind, ScaleSubresource, StatusSubresource
-from kapi.schemas.structural import PRESERVE_UNKNOWN, SchemaProps, StructuralSchema
+from kapi.schemas.props import PRESERVE_UNKNOWN, SchemaProps
+from kapi.schemas.structural import StructuralSchema
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, condition_is, get_path

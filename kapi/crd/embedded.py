@@ -13,7 +13,7 @@ from kapi.registry.broken import errors_from_complaints, invalid, required
 from kapi.registry.metadata import validate_embedded
 from kapi.registry.strategy import Invalid
 from kapi.schemas.builtin import builtin_definitions
-from kapi.schemas.structural import EMBEDDED_RESOURCE, TYPE_META, SchemaProps
+from kapi.schemas.props import EMBEDDED_RESOURCE, TYPE_META, SchemaProps
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import names

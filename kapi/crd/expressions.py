@@ -13,7 +13,7 @@ from kapi.crd.paths import BadPath, resolve_field_path
 from kapi.crd.rules import RULES_WORD
 from kapi.registry.broken import forbidden, invalid, not_supported, required
 from kapi.registry.strategy import Invalid
-from kapi.schemas.structural import SchemaProps, child_schemas
+from kapi.schemas.props import SchemaProps, child_schemas
 from kcore.cel.compiler import check, instantiation_error
 from kcore.cel.lexer import CompileError
 from kcore.cel.parser import parse

@@ -5,7 +5,7 @@ Source: apiextensions-apiserver pkg/apiserver/validation/formats.go, pkg/registr
 
 from collections.abc import Iterator
 
-from kapi.schemas.structural import LIST_TYPE, SchemaProps, child_schemas
+from kapi.schemas.props import LIST_TYPE, SchemaProps, child_schemas
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.formats import FORMATS, NAME_FORMATS, FormatCheck, mac_of_go_1_26

@@ -10,7 +10,7 @@ from kapi.crd.rules import RULES_WORD
 from kapi.crd.structure import must_have_type
 from kapi.registry.broken import forbidden, invalid, not_supported, required
 from kapi.registry.strategy import Invalid
-from kapi.schemas.structural import LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE_UNKNOWN, SchemaProps
+from kapi.schemas.props import LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE_UNKNOWN, SchemaProps
 from kcore.features.gates import Gates
 
 TYPES = ('array', 'boolean', 'integer', 'number', 'object', 'string')

@@ -8,7 +8,7 @@ from typing import Any
 from kapi.registry.kind import Kind
 from kapi.schemas.builtin import OBJECT_META
 from kapi.schemas.openapi import META_V1_PACKAGE, schema_reference
-from kapi.schemas.structural import EMBEDDED_RESOURCE, INT_OR_STRING, SchemaProps
+from kapi.schemas.props import EMBEDDED_RESOURCE, INT_OR_STRING, SchemaProps
 from kcore.meta.gvk import Resource
 from kcore.steps import Steps
 

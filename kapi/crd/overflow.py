@@ -3,7 +3,7 @@
 from typing import Any
 
 from kapi.crd.values import paired
-from kapi.schemas.structural import SchemaProps, child_schema, child_schemas
+from kapi.schemas.props import SchemaProps, child_schema, child_schemas
 
 
 def has_overflow(props: SchemaProps) -> bool:

@@ -5,7 +5,7 @@ Source: apiextensions-apiserver pkg/apiserver/schema/cel/validation.go.
 
 import re
 
-from kapi.schemas.structural import SchemaProps
+from kapi.schemas.props import SchemaProps
 
 _TOKEN = re.compile(r"'.*?(?<!\\)'|'.*|[.\[\]]|[^.\[\]]+", re.DOTALL)
 _ESCAPES = dict(zip("abfnrtv'\\", "\a\b\f\n\r\t\v'\\", strict=True))

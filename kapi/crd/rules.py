@@ -15,7 +15,7 @@ from kapi.crd.paths import BadPath, resolve_field_path
 from kapi.crd.values import MISSING, NO_FIELD, paired, printed, step, unchanged
 from kapi.errors import CAUSES_MAX, Tally
 from kapi.registry.strategy import Cause, Invalid
-from kapi.schemas.structural import SchemaProps
+from kapi.schemas.props import SchemaProps
 from kcore.caches import sized_cache
 from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError

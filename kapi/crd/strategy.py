@@ -17,7 +17,9 @@ from kapi.leniency import Leniency, LenientCase
 from kapi.registry.broken import errors_from_complaints, invalid
 from kapi.registry.metadata import STANDARD_FINALIZERS
 from kapi.registry.strategy import STATUS_OWNS_NO_METADATA, Invalid, Strategy
-from kapi.schemas.structural import TYPE_META, StructuralSchema, WholeFloat
+from kapi.schemas.props import TYPE_META
+from kapi.schemas.pruning import WholeFloat
+from kapi.schemas.structural import StructuralSchema
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import names

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from kapi.crd.rules import RULES_WORD
 from kapi.registry.broken import forbidden, invalid, required
 from kapi.registry.strategy import Invalid
-from kapi.schemas.structural import (
+from kapi.schemas.props import (
     EMBEDDED_RESOURCE,
     INT_OR_STRING,
     LIST_KEYS,

@@ -19,16 +19,9 @@ from kapi.crd.formats import number_format, number_range, text_check
 from kapi.errors import first_causes
 from kapi.registry.broken import duplicate, format_value, required, too_long, too_many
 from kapi.registry.strategy import Cause, Invalid
+from kapi.schemas.props import INT_OR_STRING, LIST_KEYS, LIST_TYPE, SchemaProps, child_schema, child_schemas
+from kapi.schemas.pruning import WholeFloat
 from kapi.schemas.sizes import in_path, values_in
-from kapi.schemas.structural import (
-    INT_OR_STRING,
-    LIST_KEYS,
-    LIST_TYPE,
-    SchemaProps,
-    WholeFloat,
-    child_schema,
-    child_schemas,
-)
 from kcore.cel.library.conversions import to_string
 from kcore.effort import spend
 from kcore.features import ungated

@@ -17,7 +17,7 @@ from kapi.registry.kind import Kind
 from kapi.registry.normal import schema_of
 from kapi.registry.own import OWN_FIELD_MANAGER
 from kapi.schemas.normal import INT_RANGES
-from kapi.schemas.structural import PRESERVE_UNKNOWN, child_schemas
+from kapi.schemas.props import PRESERVE_UNKNOWN, child_schemas
 from kapi.storage.codec import encode
 from kcore.meta.objects import Obj, get_path
 from kcore.meta.schema import Node

@@ -1,14 +1,9 @@
-"""The structural schema of a custom resource at work: unknown fields, pruning, nulls, defaults, and its `Node` graph.
+"""One version of a definition's schema, prepared for the objects that pass it, and its `Node` graph.
 
-The schema stays what the definition says, a map in JSON-schema words; being *structural* (checked when the definition
-is written, see `kapi.crd.checks`) means that every field's shape stands outside of `anyOf` and the like, so one plain
-descent finds it. `meta` is always the schema of ObjectMeta in the cluster's release.
-
-Source: apiextensions-apiserver pkg/apiserver/schema/{pruning,defaulting,objectmeta}.
+A quick test finds the objects that need none of the walks of `kapi.schemas.pruning`.
 """
 
 import re
-from collections.abc import Iterator
 from functools import cached_property
 from itertools import islice
 from typing import Any
@@ -18,66 +13,36 @@ import orjson
 from kapi.schemas import sizes
 from kapi.schemas.builtin import builtin_definitions
 from kapi.schemas.decode import KindMismatch, StrictError, Validation
+from kapi.schemas.props import (
+    EMBEDDED_RESOURCE,
+    INT_OR_STRING,
+    LIST_KEYS,
+    LIST_TYPE,
+    MAP_TYPE,
+    PRESERVE_UNKNOWN,
+    TYPE_META,
+    SchemaProps,
+    child_schemas,
+    items_of,
+    mentions,
+)
+from kapi.schemas.pruning import (
+    AddedDefaults,
+    Default,
+    is_whole_float,
+    malformed,
+    prefixed,
+    prune,
+    tidy,
+    unknown_field_errors,
+)
 from kapi.schemas.schema import STRICT_ERRORS_MAX, ObjectWithPairs, Schema
-from kapi.schemas.sizes import in_path
-from kcore.effort import spend
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta.objects import Obj
 from kcore.meta.schema import Node, NodeType
 
-SchemaProps = dict[str, Any]
-"""A JSONSchemaProps as the definition spells it."""
-
-PRESERVE_UNKNOWN = 'x-kubernetes-preserve-unknown-fields'
-EMBEDDED_RESOURCE = 'x-kubernetes-embedded-resource'
-INT_OR_STRING = 'x-kubernetes-int-or-string'
-LIST_TYPE = 'x-kubernetes-list-type'
-LIST_KEYS = 'x-kubernetes-list-map-keys'
-MAP_TYPE = 'x-kubernetes-map-type'
-TYPE_META = ('apiVersion', 'kind', 'metadata')
-DEFAULTS_BYTES_MAX = 3 * 1024 * 1024
-"""The most JSON that defaults may add to an object, which is as much as a request may bring."""
-_VALUE_EFFORT = 24
-"""What the steps of a write spend on an added value, in the unit of `kcore.effort`."""
 _NESTED = frozenset({dict, list, ObjectWithPairs})
 _SCALARS: dict[str, NodeType] = {'string': 'string', 'boolean': 'boolean', 'integer': 'int64', 'number': 'number'}
-
-
-class WholeFloat(int):
-    """An integer that a request has written as `2.0`. It is stored as `2`, but rules and the scale cannot read it."""
-
-    cel_type = 'int'
-    """Its type in the expressions of admission, which have no schema."""
-
-
-class _Default:
-    """The default of a field, as JSON."""
-
-    __slots__ = ('text', 'values')
-
-    def __init__(self, value: Any) -> None:
-        text = orjson.dumps(value)
-        self.text = text.decode()  # orjson's bytes keep a larger buffer
-        self.values = sizes.values_in(text) if isinstance(value, dict | list) else 1
-
-
-class AddedDefaults:
-    """Counts what defaults add to one object. Each item of a list gets its own copy of them."""
-
-    __slots__ = ('_chars', '_values')
-
-    def __init__(self) -> None:
-        self._chars = self._values = 0
-
-    def copy_of(self, default: _Default) -> Any:
-        """Raises TooManyValues."""
-        self._values += default.values
-        self._chars += len(default.text)
-        if self._values > sizes.VALUES_MAX or self._chars > DEFAULTS_BYTES_MAX:
-            limits = f'{sizes.VALUES_MAX} values or {DEFAULTS_BYTES_MAX} bytes'
-            raise sizes.TooManyValues(f'the defaults of the schema add more than the limit of {limits} to the object')
-        spend(_VALUE_EFFORT * default.values)
-        return orjson.loads(default.text)
 
 
 class StructuralSchema:
@@ -131,7 +96,7 @@ class StructuralSchema:
                 found = self.meta.inspect(metadata)
                 if found.type_error:
                     raise self._mismatch(found.type_error.replace('field ', f'field {self.kind}.metadata.', 1))
-                strict += [_below('metadata', text) for text in found.strict]
+                strict += [prefixed('metadata', text) for text in found.strict]
             strict += islice(
                 unknown_field_errors(self.meta, self._written.props, obj, '', root=True), STRICT_ERRORS_MAX
             )
@@ -141,7 +106,7 @@ class StructuralSchema:
             if isinstance(plain.get('metadata'), dict):
                 self.meta.prune(plain['metadata'])
                 self.meta.normalise(plain['metadata'])
-            why = next(_malformed(self.meta, self.props, plain, ''), None)
+            why = next(malformed(self.meta, self.props, plain, ''), None)
             if why:
                 raise self._mismatch(why)
             if strict:
@@ -200,7 +165,7 @@ class Shape:
         self._known = {*fields, *(TYPE_META if root or props.get(EMBEDDED_RESOURCE) else ())}
         self._is_embedded = bool(props.get(EMBEDDED_RESOURCE)) and not root
         self._open = 'additionalProperties' in props or bool(props.get(PRESERVE_UNKNOWN))
-        self._defaults = {k: _Default(p['default']) for k, p in fields.items() if p.get('default') is not None}
+        self._defaults = {k: Default(p['default']) for k, p in fields.items() if p.get('default') is not None}
 
     @cached_property
     def has_defaults(self) -> bool:
@@ -233,7 +198,7 @@ class Shape:
                         return False
             return True
         if type(value) is not dict:
-            return value is not None and not isinstance(value, ObjectWithPairs) and not _is_whole_float(value)
+            return value is not None and not isinstance(value, ObjectWithPairs) and not is_whole_float(value)
         if self._is_embedded or not (self._open or self._known.issuperset(value)):
             return False
         if defaulted and self._defaults and not self._defaults.keys() <= value.keys():
@@ -267,38 +232,6 @@ class Shape:
                 self._items.default(item, added)
 
 
-def _below(prefix: str, text: str) -> str:
-    return text.replace('"', f'"{prefix}.', 1)
-
-
-def mentions(props: Any, word: str) -> bool:
-    """Whether a schema below `props` has the keyword `word`."""
-    return isinstance(props, dict) and (word in props or any(mentions(c, word) for c in child_schemas(props)))
-
-
-def child_schemas(props: SchemaProps) -> Iterator[SchemaProps]:
-    """The schemas one level below, of fields, values and items."""
-    yield from (p for p in (props.get('properties') or {}).values() if isinstance(p, dict))
-    for word in ('additionalProperties', 'items'):
-        if isinstance(props.get(word), dict):
-            yield props[word]
-
-
-def child_schema(props: SchemaProps, key: str) -> SchemaProps | None:
-    """The schema of the field `key`; None if the schema does not describe it."""
-    found = (props.get('properties') or {}).get(key)
-    if isinstance(found, dict):
-        return found
-    more = props.get('additionalProperties')
-    return more if isinstance(more, dict) else None
-
-
-def items_of(props: SchemaProps) -> SchemaProps | None:
-    """The schema by which the elements of a list are pruned; None if they are kept whole."""
-    items = props['items'] if isinstance(props.get('items'), dict) else None
-    return (items and items | {PRESERVE_UNKNOWN: True}) if props.get(PRESERVE_UNKNOWN) else items or {}
-
-
 def _closed(props: SchemaProps) -> SchemaProps:
     """Rewrite a boolean `additionalProperties` so that it keeps a field, but no fields inside it. Changes `props`."""
     if isinstance(props.get('additionalProperties'), bool):
@@ -306,133 +239,6 @@ def _closed(props: SchemaProps) -> SchemaProps:
     for below in child_schemas(props):
         _closed(below)
     return props
-
-
-def allowed(props: SchemaProps, key: str, *, root: bool) -> bool:
-    """Whether pruning leaves `key` alone. Absent `properties` allow nothing, as upstream."""
-    return (
-        key in (props.get('properties') or {})
-        or 'additionalProperties' in props
-        or bool(props.get(PRESERVE_UNKNOWN))
-        or ((root or bool(props.get(EMBEDDED_RESOURCE))) and key in TYPE_META)
-    )
-
-
-def unknown_field_errors(
-    meta: Schema | None, props: SchemaProps | None, value: Any, at: str, *, root: bool = False
-) -> Iterator[str]:
-    """Yield an error for each unknown or duplicate field, in document order. Without a schema only duplicates count."""
-    if isinstance(value, dict):
-        seen: set[str] = set()
-        for key, item in value.pairs if isinstance(value, ObjectWithPairs) else value.items():
-            where = f'{at}.{in_path(key)}' if at else in_path(key)
-            if key in seen:
-                yield f'duplicate field "{where}"'
-                continue
-            seen.add(key)
-            if props is not None and not allowed(props, key, root=root):
-                yield f'unknown field "{where}"'
-            elif key == 'metadata' and props is not None and (root or props.get(EMBEDDED_RESOURCE)):
-                if meta and not root and isinstance(item, dict):
-                    yield from (_below(where, text) for text in meta.inspect(item).strict)
-            elif isinstance(item, dict | list):
-                yield from unknown_field_errors(
-                    meta, child_schema(props, key) if props is not None else None, item, where
-                )
-    elif isinstance(value, list):
-        items = None if props is None else items_of(props)
-        for i, item in enumerate(value):
-            if isinstance(item, dict | list):
-                yield from unknown_field_errors(meta, items, item, f'{at}[{i}]')
-
-
-def duplicates(value: Any) -> Iterator[str]:
-    """`duplicate field "…"` for each repeated key, in document order."""
-    return unknown_field_errors(None, None, value, '')
-
-
-def prune(meta: Schema, props: SchemaProps, value: Any, *, root: bool = False) -> None:
-    """Remove what the schema does not know, in place. The root's metadata is left alone."""
-    if isinstance(value, dict):
-        for key in [k for k in value if not allowed(props, k, root=root)]:
-            del value[key]
-        for key, item in value.items():
-            if key == 'metadata' and (root or props.get(EMBEDDED_RESOURCE)):
-                if not root and isinstance(item, dict):
-                    meta.prune(item)
-                continue
-            below = child_schema(props, key)
-            if below is not None and isinstance(item, dict | list):
-                prune(meta, below, item)
-    elif isinstance(value, list):
-        items = items_of(props)
-        if items is not None:
-            for item in value:
-                prune(meta, items, item)
-
-
-def _malformed(meta: Schema, props: SchemaProps, value: Any, at: str) -> Iterator[str]:
-    """What cannot be decoded in the apiVersion, kind and metadata of embedded objects."""
-    if isinstance(value, dict):
-        for key, item in value.items():
-            where = f'{at}.{in_path(key)}' if at else in_path(key)
-            if not (at and props.get(EMBEDDED_RESOURCE) and key in TYPE_META):
-                if isinstance(item, dict | list):
-                    below = child_schema(props, key)
-                    if below is not None:
-                        yield from _malformed(meta, below, item, where)
-            elif item is None and _drops_null(props, key):
-                continue
-            elif key != 'metadata' and not isinstance(item, str):
-                yield f'{where}: Invalid value: {orjson.dumps(item).decode()}: must be a string'
-            elif key == 'metadata' and item is not None:
-                why = meta.inspect(item).type_error
-                if why:
-                    yield f'{where}: Invalid value: {why}'
-    elif isinstance(value, list) and isinstance(props.get('items'), dict):
-        for i, item in enumerate(value):
-            yield from _malformed(meta, props['items'], item, f'{at}[{i}]')
-
-
-def _drops_null(props: SchemaProps, key: str) -> bool:
-    below = child_schema(props, key)
-    return below is not None and not below.get('nullable')
-
-
-def _is_whole_float(value: Any) -> bool:
-    return type(value) is float and value.is_integer() and abs(value) < 2**53
-
-
-def tidy(meta: Schema, props: SchemaProps, value: Any, added: AddedDefaults | None, *, root: bool = True) -> None:
-    """Replace each disallowed null by its default or drop it, and turn the integer 1.0 into a WholeFloat, in place.
-
-    Without `added`, a null that has a default stays.
-    """
-    if isinstance(value, dict):
-        has_metadata = 'metadata' in value and not (value['metadata'] is None and _drops_null(props, 'metadata'))
-        if props.get(EMBEDDED_RESOURCE) and not root and has_metadata:
-            value['metadata'] = value['metadata'] or {}
-            if meta.normalise(value['metadata']) and not value['metadata'].get('creationTimestamp'):
-                value['metadata'].pop('creationTimestamp', None)
-        entries: list[tuple[Any, SchemaProps | None]] = [
-            (key, child_schema(props, key)) for key in value if not (root and key == 'metadata')
-        ]
-    elif isinstance(value, list):
-        entries = [(i, props.get('items')) for i in range(len(value))]
-    else:
-        return
-    for key, below in entries:
-        if below is None:
-            continue
-        if _is_whole_float(value[key]) and (below.get('type') == 'integer' or below.get(INT_OR_STRING)):
-            value[key] = WholeFloat(value[key])
-        elif value[key] is not None:
-            tidy(meta, below, value[key], added, root=False)
-        elif not below.get('nullable'):
-            if below.get('default') is not None:
-                value[key] = added and added.copy_of(_Default(below['default']))
-            elif isinstance(value, dict):
-                del value[key]
 
 
 def node_of(meta: Schema, props: SchemaProps, *, root: bool = False, in_preserved: bool = False) -> Node:

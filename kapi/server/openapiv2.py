@@ -12,7 +12,7 @@ from typing import Any
 
 import orjson
 
-from kapi.schemas.structural import child_schema
+from kapi.schemas.props import child_schema
 from kapi.server.negotiation import JSON, clauses
 from kcore.meta.objects import Obj
 from kcore.protobuf import varint

@@ -15,7 +15,7 @@ from kapi.crd.paths import BadPath, resolve_field_path
 from kapi.kinds.field import Field
 from kapi.registry.broken import too_many
 from kapi.registry.strategy import Invalid
-from kapi.schemas.structural import SchemaProps
+from kapi.schemas.props import SchemaProps
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta import names

@@ -20,7 +20,7 @@ from kapi.registry.encoding import weigh
 from kapi.registry.kind import Kind
 from kapi.registry.options import FieldValidation, WriteOptions, cannot_unmarshal, write_options
 from kapi.registry.write import MAIN_RESOURCE_RULES, draft_of
-from kapi.schemas import decode, gojson, structural
+from kapi.schemas import decode, gojson, pruning
 from kapi.schemas.decode import whole_numbers
 from kapi.schemas.schema import STRICT_ERRORS_MAX, ObjectWithPairs
 from kapi.server.bodies import note_size, read_body
@@ -218,7 +218,7 @@ def _fields(data: bytes, loaded: Any, media: str) -> tuple[Obj, list[str]]:
         return {}, []
     if not isinstance(body, ObjectWithPairs):
         return body, []
-    return orjson.loads(data), list(islice(structural.duplicates(body), STRICT_ERRORS_MAX))
+    return orjson.loads(data), list(islice(pruning.duplicates(body), STRICT_ERRORS_MAX))
 
 
 def _parsed(data: bytes, form: type, go_type: str, prefix: str) -> Any:

@@ -3,7 +3,7 @@
 from random import Random
 from typing import Any
 
-from kapi.schemas.structural import (
+from kapi.schemas.props import (
     EMBEDDED_RESOURCE,
     INT_OR_STRING,
     LIST_KEYS,

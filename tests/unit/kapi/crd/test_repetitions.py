@@ -3,7 +3,7 @@
 import random
 
 from kapi.crd import values
-from kapi.schemas.structural import LIST_KEYS, LIST_TYPE
+from kapi.schemas.props import LIST_KEYS, LIST_TYPE
 
 
 def schema(rng, depth):

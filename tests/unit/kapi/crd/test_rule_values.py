@@ -7,7 +7,7 @@ import pytest
 from kapi.crd.checks import check_schema
 from kapi.crd.conversion import Renaming
 from kapi.crd.definition import build
-from kapi.schemas.structural import INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE_UNKNOWN
+from kapi.schemas.props import INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE_UNKNOWN
 from kapi.storage.codec import clone
 from kcore.features.gates import DEFAULT, LENIENT, gates_of
 from kcore.meta.objects import Obj

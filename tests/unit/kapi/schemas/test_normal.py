@@ -8,9 +8,10 @@ import orjson
 import pytest
 
 from kapi.kinds.core import pod
-from kapi.schemas import structural
+from kapi.schemas import pruning, structural
 from kapi.schemas.builtin import builtin_definitions, schema_for
 from kapi.schemas.normal import normalise
+from kapi.schemas.props import EMBEDDED_RESOURCE, PRESERVE_UNKNOWN
 from kapi.schemas.schema import SchemaErrors
 from kapi.storage.codec import clone
 from kcore.features.gates import gates_of
@@ -101,8 +102,8 @@ def test_a_clean_custom_object_needs_no_pruning_and_no_defaults():
     fields = {
         'list': {'type': 'array', 'items': item},
         'map': {'type': 'object', 'additionalProperties': item},
-        'free': {**item, structural.PRESERVE_UNKNOWN: True},
-        'inner': {**item, structural.EMBEDDED_RESOURCE: True},
+        'free': {**item, PRESERVE_UNKNOWN: True},
+        'inner': {**item, EMBEDDED_RESOURCE: True},
     }
     props = {'type': 'object', 'properties': fields}
     verdicts = set()
@@ -112,8 +113,8 @@ def test_a_clean_custom_object_needs_no_pruning_and_no_defaults():
     for obj in (*variants(plain, random.Random(1), 400), {'inner': {**one, 'metadata': {'z': 1}}}):
         clean = shape.is_clean(obj, defaulted=True)
         verdicts.add(clean)
-        structural.prune(builtin_definitions().object_meta, props, settled := clone(obj), root=True)
-        structural.tidy(builtin_definitions().object_meta, props, settled, structural.AddedDefaults())
-        shape.default(settled, structural.AddedDefaults())
+        pruning.prune(builtin_definitions().object_meta, props, settled := clone(obj), root=True)
+        pruning.tidy(builtin_definitions().object_meta, props, settled, pruning.AddedDefaults())
+        shape.default(settled, pruning.AddedDefaults())
         assert not clean or settled == obj
     assert verdicts == {True, False}
