@@ -341,7 +341,8 @@ class CsiVolumes:
 
     def _load(self) -> list[VolumeUse]:
         found = []
-        for path in sorted(self._records.glob('*.json')):
+        names = self._env.disk.listdir(self._records)  # a glob would take an unreadable directory for an empty one
+        for path in (self._records / name for name in names if name.endswith('.json')):
             try:
                 found.append(VolumeUse(**{k: v for k, v in read_state(self._env.disk, path).items() if k != 'version'}))
             except (Damaged, TypeError) as e:
