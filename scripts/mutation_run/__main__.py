@@ -112,7 +112,7 @@ def _options() -> argparse.Namespace:
     add('parts', nargs='*', metavar='PART', help=f'of {", ".join(choice.PARTS)} (default: those up to pods)')
     add('--since', metavar='REV', help='take the mutants of the lines that have changed since this revision')
     add('--seed', type=int, default=1)
-    add('--mutants', type=int, metavar='N', help='the size of the sample of each part that is not drawn yet')
+    add('--mutants', type=int, metavar='N', help='the size of the sample of the changed lines, or of each new part')
     add('--tests', metavar='REGEX', help='use the test files with such paths')
     add('--smoke', action='store_true', help="also use the presubmit's tests of real processes")
     add('--seconds', type=float, default=1, help='the test time for each mutant alone (default: 1)')
@@ -130,12 +130,14 @@ def _options() -> argparse.Namespace:
     return options
 
 
-def _changed_lines(since: str) -> tuple[Run, list[str]]:
-    """A run with the mutants of the changed lines, and its test files."""
+def _changed_lines(since: str, seed: int, count: int | None) -> tuple[Run, list[str]]:
+    """A run with the mutants of the changed lines, or with `count` of them, and its test files."""
     try:
         drawn = choice.of_changed_lines(since)
     except (subprocess.CalledProcessError, OSError) as error:
         sys.exit(f'Git cannot list the changes since {since!r}: {error}')
+    if count is not None:
+        drawn = choice.draw(drawn, CHANGED, seed, count)
     run = Run('since-' + _digest(''.join(Path(path).read_text() + site.key for path, site in drawn)))
     run.add(CHANGED, lambda: drawn)
     return run, choice.tests_near([path for path, _ in drawn], since)
@@ -160,7 +162,7 @@ def main() -> None:
         run, tests = _parts(parts, options.seed, options.mutants)
     else:
         parts = [CHANGED]
-        run, tests = _changed_lines(options.since)
+        run, tests = _changed_lines(options.since, options.seed, options.mutants)
     present = run.present()
     mutants = [mutant for mutant in run.record.mutants if mutant.part in parts and mutant.number in present]
     if options.only:

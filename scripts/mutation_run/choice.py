@@ -40,8 +40,22 @@ CORE = {
     **{package: Part((package,), 60) for package in ('kstore', 'kapi', 'kclient', 'kcontrol')},
     'pods': Part(('knode/pods',), 60),
 }
+PLANS = (
+    'knode/pods/plan.py',
+    'kcontrol/controllers/daemonset/placement.py',
+    'kcontrol/controllers/daemonset/plan.py',
+    'kcontrol/controllers/deployment/plan.py',
+    'kcontrol/controllers/deployment/rollout.py',
+    'kcontrol/controllers/job/backoff.py',
+    'kcontrol/controllers/job/perindex.py',
+    'kcontrol/controllers/job/plan.py',
+    'kcontrol/controllers/job/policy.py',
+    'kcontrol/controllers/statefulset/plan.py',
+)
+"""The decisions that stop, restart or replace a pod."""
 PARTS = {
     **CORE,
+    'plans': Part(PLANS),
     'knode': Part(('knode',), 60),
     'builder': Part(('kubeling/build',), 42, '/kubeling/build/'),
     'saved': Part(('kubeling/cluster/archives/saved',), 42, '/saved/|/test_saved'),
@@ -69,7 +83,11 @@ def sample(name: str, seed: int, count: int | None) -> list[tuple[str, Site]]:
     paths = _modules(PARTS[name].paths)
     if name not in CRITICAL:
         paths -= _modules(path for part in CRITICAL.values() for path in part.paths)
-    pool = [(path, site) for path in sorted(paths) for site in _sites(path)]
+    return draw([(path, site) for path in sorted(paths) for site in _sites(path)], name, seed, count)
+
+
+def draw[T](pool: list[T], name: str, seed: int, count: int | None) -> list[T]:
+    """Draw `count` mutants of a pool, or all for None, and print how many exist. `name` and `seed` decide which."""
     print(f'{name}: {len(pool)} mutants exist', flush=True)
     if count is None or count >= len(pool):
         return pool

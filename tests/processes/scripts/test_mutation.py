@@ -69,6 +69,18 @@ def test_a_survivor_of_the_changed_lines_is_printed_until_a_test_catches_it(chec
     assert mutation(checkout, '--since', 'HEAD').stdout == 'changed lines: 5 of 5 caught\n'
 
 
+def test_the_seed_decides_the_sample_of_the_changed_lines(checkout):
+    (checkout / 'tests/unit/test_tickets.py').write_text('def test_another_thing():\n    assert True\n')
+    first, again, other = (
+        mutation(checkout, '--since', 'HEAD', '--mutants', '2', '--seed', seed).stdout.splitlines() for seed in '112'
+    )
+    exist, _, _, caught = first
+    assert (exist, caught) == ('changed lines: 5 mutants exist', 'changed lines: 0 of 2 caught')
+    assert again == first
+    assert other[1:-1] != first[1:-1]
+    assert other[-1] == caught
+
+
 @pytest.mark.needs('root')
 def test_an_ordinary_user_can_run_it(checkout, tmp_path):
     ended = mutation(checkout, '--since', 'HEAD', prefix=subordinate.prefix(tmp_path / 'tools'))
