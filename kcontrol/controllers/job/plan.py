@@ -248,15 +248,15 @@ def _failure(job: Obj, counted: JobTally, running: Sequence[Obj], now: datetime)
     limit = int(spec.get('backoffLimit', 6))
     if failures > limit or _restarts_exceed(spec, running, limit):
         return 'BackoffLimitExceeded', 'Job has reached the specified backoff limit'
+    left = _deadline_left_s(job, now)
+    if left is not None and left <= 0 and not spec.get('suspend'):
+        return 'DeadlineExceeded', 'Job was active longer than specified deadline'
     if counted.failed_indexes:
         most = spec.get('maxFailedIndexes')
         if most is not None and len(counted.failed_indexes) > int(most):
             return 'MaxFailedIndexesExceeded', 'Job has exceeded the specified maximal number of failed indexes'
         if len(counted.failed_indexes | counted.completed) >= _goal(job):
             return 'FailedIndexes', 'Job has failed indexes'
-    left = _deadline_left_s(job, now)
-    if left is not None and left <= 0 and not spec.get('suspend'):
-        return 'DeadlineExceeded', 'Job was active longer than specified deadline'
     return None
 
 
