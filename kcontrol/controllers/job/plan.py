@@ -389,13 +389,14 @@ def _least_advanced_first(pods: Iterable[Obj]) -> list[Obj]:
 def _by_index(job: Obj, counted: JobTally, active: Sequence[Obj], missing: int, now: datetime) -> dict[str, Any]:
     """Adjust a pass to backoffLimitPerIndex: each index has its own back-off and count of failures."""
     over = counted.completed | counted.failed_indexes
-    pauses = {i: pause_s(job, p, now) for i, p in counted.unreplaced.items()}
-    free = (i for i in free_indexes(job, over, active) if pauses.get(i, 0.0) <= 0)
-    ready = [*islice(free, max(0, min(missing, CREATE_MAX)))]
+    # An index keeps its place during its pause: no higher one runs instead.
+    due = [*islice(free_indexes(job, over, active), max(0, min(missing, CREATE_MAX)))]
+    pauses = {i: pause for i, p in counted.unreplaced.items() if (pause := pause_s(job, p, now))}
+    ready = [i for i in due if i not in pauses]
     deadline = _deadline_left_s(job, now)
     return {
         'create': tuple(ready),
-        'recheck_s': _sooner(min((s for s in pauses.values() if s > 0), default=None), deadline),
+        'recheck_s': _sooner(*pauses.values(), deadline),
         'annotations': {i: replacement(job, counted.unreplaced.get(i)) for i in ready},
     }
 
