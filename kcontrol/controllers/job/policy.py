@@ -28,7 +28,7 @@ def _exit_code_match(rule: Obj, pod: Obj, number: int) -> str:
     if not wanted:
         return ''
     status = status_of(pod)
-    for container in [*(status.get('initContainerStatuses') or ()), *(status.get('containerStatuses') or ())]:
+    for container in [*(status.get('containerStatuses') or ()), *(status.get('initContainerStatuses') or ())]:
         ended = (container.get('state') or {}).get('terminated')
         if not ended or not ended.get('exitCode'):
             continue
@@ -43,11 +43,11 @@ def _exit_code_match(rule: Obj, pod: Obj, number: int) -> str:
 
 
 def _condition_match(rule: Obj, pod: Obj, number: int) -> str:
-    held = {c.get('type'): c.get('status') for c in status_of(pod).get('conditions') or ()}
-    for pattern in rule.get('onPodConditions') or ():
-        if held.get(pattern.get('type')) == (pattern.get('status') or 'True'):
+    patterns = {(p.get('type'), p.get('status') or 'True') for p in rule.get('onPodConditions') or ()}
+    for held in status_of(pod).get('conditions') or ():
+        if (held.get('type'), held.get('status')) in patterns:
             return (
-                f'Pod {key_of(pod)} has condition {pattern.get("type")} matching {rule.get("action")} rule '
+                f'Pod {key_of(pod)} has condition {held.get("type")} matching {rule.get("action")} rule '
                 f'at index {number}'
             )
     return ''
