@@ -6,7 +6,8 @@ Source: pkg/controller/job/backoff_utils.go.
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 
-from kcore.meta.objects import Obj, deleting, get_condition, status_of
+from kcore.meta.objects import Obj, deleting, get_condition, spec_of, status_of
+from kcore.meta.podresources import long_running
 from kcore.meta.times import parse_time
 
 BASE_S = 10.0
@@ -32,14 +33,25 @@ def last_success(pods: Iterable[Obj]) -> datetime | None:
     return max((ended_at(p) for p in pods if status_of(p).get('phase') == 'Succeeded'), default=None)
 
 
+def sidecar_statuses(pod: Obj) -> list[Obj]:
+    names = {c.get('name') for c in long_running(spec_of(pod))}
+    return [s for s in status_of(pod).get('initContainerStatuses') or () if s.get('name') in names]
+
+
+def _exit_times(statuses: Iterable[Obj]) -> list[str]:
+    """When each container exited; '' for one that has not."""
+    return [((s.get('state') or {}).get('terminated') or {}).get('finishedAt') or '' for s in statuses]
+
+
 def ended_at(pod: Obj) -> datetime:
-    """When the last container ended, as far as the pod says; or else when it turned unready, or was deleted."""
-    status = status_of(pod)
+    """When the last main container or sidecar exited; or else when the pod turned unready, or was deleted.
+
+    The exits count only once all sidecars have exited, and those of the main containers only once all of these have.
+    """
     meta = pod['metadata']
-    containers = (*(status.get('containerStatuses') or ()), *(status.get('initContainerStatuses') or ()))
-    states = [(c.get('state') or {}).get('terminated') or {} for c in containers]
-    times = [str(s['finishedAt']) for s in states if s.get('finishedAt')]
-    if times and (status.get('phase') in ('Succeeded', 'Failed') or len(times) == len(states)):
+    mains = _exit_times(status_of(pod).get('containerStatuses') or ())
+    times = _exit_times(sidecar_statuses(pod)) + (mains if all(mains) else [])
+    if times and all(times):
         return parse_time(max(times))
     ready = get_condition(pod, 'Ready') or {}
     if ready.get('status') == 'False' and ready.get('lastTransitionTime'):

@@ -31,8 +31,8 @@ def test_scaling_down_removes_the_pod_whose_sidecar_restarts(now):
     assert rank_victims(pods, pods, now)[0] is pods[2]
 
 
-def test_a_jobs_backoff_starts_when_the_init_container_failed(now):
-    assert ended_at(pod('a', restart=None, state={'terminated': {'finishedAt': format_time(now)}})) == now
+def test_a_jobs_backoff_starts_when_the_sidecar_exited(now):
+    assert ended_at(pod('a', state={'terminated': {'finishedAt': format_time(now)}})) == now
 
 
 @pytest.mark.parametrize(('restart', 'ports'), [('Always', [15001]), (None, [])], ids=['sidecar', 'init'])
