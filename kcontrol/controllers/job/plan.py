@@ -12,7 +12,7 @@ from datetime import datetime
 from itertools import islice
 from typing import Any
 
-from kcontrol.controllers.job.backoff import backoff_left_s
+from kcontrol.controllers.job.backoff import backoff_left_s, sidecar_statuses
 from kcontrol.controllers.job.indexes import index_of, parse, show
 from kcontrol.controllers.job.perindex import (
     failed_indexes,
@@ -40,6 +40,8 @@ from kcore.meta.times import format_time, parse_time
 FINALIZER = 'batch.kubernetes.io/job-tracking'
 CREATE_MAX = 500
 """The most pods that one pass creates."""
+PHASE_RANKS = {'Pending': 0, 'Unknown': 1, 'Running': 2}
+"""Of surplus pods, those of a lower rank are deleted first."""
 Verdict = tuple[str, str]
 """The reason and the message with which a Job ends."""
 Ending = tuple[str, str, Verdict, datetime]
@@ -374,16 +376,22 @@ def _have_own_indexes(job: Obj, pods: Sequence[Obj]) -> bool:
 
 
 def _least_advanced_first(pods: Iterable[Obj]) -> list[Obj]:
-    """Sort pods: unscheduled, then pending, then unready ones first. Among equals the younger comes first."""
+    """Sort pods: unscheduled, then pending, then unready ones first.
 
-    def times(pod: Obj) -> tuple[str, str]:
+    Among equals, that one comes first which is ready for a shorter time, or has restarted more often, or is younger.
+    """
+
+    def history(pod: Obj) -> tuple[str, list[int], str]:
         ready = get_condition(pod, 'Ready') if is_pod_ready(pod) else None
-        return (ready or {}).get('lastTransitionTime') or '', _created(pod)
+        kinds = status_of(pod).get('containerStatuses') or (), sidecar_statuses(pod)
+        restarts = [max((int(s.get('restartCount') or 0) for s in statuses), default=0) for statuses in kinds]
+        return (ready or {}).get('lastTransitionTime') or '', restarts, _created(pod)
 
-    def stage(pod: Obj) -> tuple[bool, bool, bool]:
-        return bool(spec_of(pod).get('nodeName')), status_of(pod).get('phase') == 'Running', is_pod_ready(pod)
+    def stage(pod: Obj) -> tuple[bool, int, bool]:
+        phase = PHASE_RANKS.get(str(status_of(pod).get('phase')), 0)
+        return bool(spec_of(pod).get('nodeName')), phase, is_pod_ready(pod)
 
-    return sorted(sorted(pods, key=times, reverse=True), key=stage)
+    return sorted(sorted(pods, key=history, reverse=True), key=stage)
 
 
 def _by_index(job: Obj, counted: JobTally, active: Sequence[Obj], missing: int, now: datetime) -> dict[str, Any]:
