@@ -245,7 +245,7 @@ def _stops_and_resizes(view: PodView) -> list[Action]:
             stops.append(_stop_for_probe(view, c, kind, r, grace_s))
         elif r.facts.post_start_error:
             stops.append(Stop(r, grace_s, 'FailedPostStartHook'))
-        elif r.facts.image not in {'', c['image']}:
+        elif kind != 'init' and r.facts.image not in {'', c['image']}:
             text = f'Container {r.name} definition changed, will be restarted'
             stops.append(Stop(r, grace_s, text, replaces=True))
         elif not is_resized(view.spec, c, r):
