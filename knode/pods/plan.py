@@ -46,6 +46,10 @@ BACKOFF_RESET_S = 600.0
 """A run that lasts this long resets the container's back-off."""
 EXIT_SHOWN_S = 1.0
 """How long the status shows a container's exit before it shows the back-off. A kubelet needs at least this."""
+NEW_IMAGE_MESSAGES = {
+    'main': 'Container {} definition changed, will be restarted',
+    'sidecar': 'Init container {} definition changed',
+}
 SANDBOX_LOST = PodFailure('SandboxLost', 'The pod sandbox was lost, and its init containers must not run again')
 
 
@@ -234,20 +238,19 @@ def _start_or_schedule(
 
 
 def _stops_and_resizes(view: PodView) -> list[Action]:
-    """Stop the running containers that have failed a probe or a hook, or have a new image, and apply resizes."""
+    """Stop the running containers that have a new image or have failed a probe or a hook, and apply resizes."""
     stops: list[Action] = []
     for c, kind in containers_of(view.spec):
         r = view.latest(c['name'])
         if r is None or not r.running or r.stopping or kind == 'ephemeral':
             continue
         grace_s = float(view.spec.get('terminationGracePeriodSeconds', 30))
-        if view.probe_results_of(r).restart_reason:
+        if kind != 'init' and r.facts.image not in {'', c['image']}:
+            stops.append(Stop(r, grace_s, NEW_IMAGE_MESSAGES[kind].format(r.name), replaces=True))
+        elif view.probe_results_of(r).restart_reason:
             stops.append(_stop_for_probe(view, c, kind, r, grace_s))
         elif r.facts.post_start_error:
             stops.append(Stop(r, grace_s, 'FailedPostStartHook'))
-        elif kind != 'init' and r.facts.image not in {'', c['image']}:
-            text = f'Container {r.name} definition changed, will be restarted'
-            stops.append(Stop(r, grace_s, text, replaces=True))
         elif not is_resized(view.spec, c, r):
             continue
         elif resized_resources(view.spec, c, r) & _resources_that_need_restart(c):
