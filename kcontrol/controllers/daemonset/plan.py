@@ -187,15 +187,14 @@ class _Rollout:
         missing = 0
         candidates = []
         for pods in self._homes.values():
-            old, new = self._pair(pods)
-            if new is not None and old is None:
-                missing += not self._available(new)
-            elif old is not None and new is None and self._available(old):
+            old, new = self._pair(pods)  # without a surge, `_tend` has left at most one
+            if old is None:
+                missing += new is None or not self._available(new)
+            elif self._available(old):
                 candidates.append(old)
             else:
                 missing += 1
-                if old is not None:
-                    self._work.delete.append(old)
+                self._work.delete.append(old)
         self._work.delete += candidates[: max(0, most - missing)]
 
     def surge(self, most: int, desired: Collection[str]) -> None:
@@ -258,6 +257,6 @@ def plan_status(ds: Obj, nodes: Iterable[Obj], pods: Iterable[Obj], revision_has
         'numberAvailable': available,
         'numberUnavailable': desired - available,
     }
-    old = {k: v for k, v in status_of(ds).items() if k not in counts and k not in optional}
+    old = {k: v for k, v in status_of(ds).items() if k not in optional}
     status = old | counts | {k: v for k, v in optional.items() if v}
     return status | {'observedGeneration': ds['metadata'].get('generation', 0)}

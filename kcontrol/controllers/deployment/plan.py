@@ -96,7 +96,7 @@ def plan(view: DeploymentView) -> DeploymentPlan:
     if rollout.strategy(d) == 'RollingUpdate':
         sizes = rollout.rolling_step(d, view.new, view.old) if view.new is not None else {}
     else:
-        sizes = rollout.recreate_step(d, view.new, view.old, view.old_pods_left) or {}
+        sizes = rollout.recreate_step(d, view.new, view.old, view.old_pods_left)
     step = replace(step, scale=_scales(view, sizes))
     figures = counts(d, view.new, view.sets)
     return replace(step, delete=cleanup(d, view.old)) if view.new is not None and complete(d, figures) else step

@@ -39,7 +39,7 @@ def bounds(deployment: Obj) -> tuple[int, int]:
     rolling = (spec_of(deployment).get('strategy') or {}).get('rollingUpdate') or {}
     replicas = wanted(deployment)
     surge, unavailable = rollout_bounds(rolling.get('maxSurge', '25%'), rolling.get('maxUnavailable', '25%'), replicas)
-    return surge, min(unavailable, replicas) if replicas else unavailable
+    return surge, min(unavailable, replicas)
 
 
 def total(sets: Iterable[Obj]) -> int:
@@ -47,10 +47,8 @@ def total(sets: Iterable[Obj]) -> int:
 
 
 def new_set_size(deployment: Obj, new: Obj | None, old: Sequence[Obj]) -> int:
-    """The next size of the new ReplicaSet: as large as the surge allows, or the full size with Recreate."""
+    """The next size of the new ReplicaSet: as large as the surge allows. With Recreate, the old sets are empty."""
     goal = wanted(deployment)
-    if strategy(deployment) != 'RollingUpdate':
-        return goal
     present = size(new) if new is not None else 0
     surge, _ = bounds(deployment)
     room = goal + surge - present - total(old)
@@ -70,7 +68,7 @@ def rolling_step(deployment: Obj, new: Obj, old: Sequence[Obj]) -> Sizes:
     grown = new_set_size(deployment, new, old)
     if grown != size(new):
         return {name_of(new): grown}
-    return _shrink_old(deployment, new, by_age(rs for rs in old if size(rs)))
+    return _shrink_old(deployment, new, by_age(old))
 
 
 def _shrink_old(deployment: Obj, new: Obj, old: Sequence[Obj]) -> Sizes:
@@ -78,8 +76,6 @@ def _shrink_old(deployment: Obj, new: Obj, old: Sequence[Obj]) -> Sizes:
 
     Unhealthy pods go first, since they serve no traffic; then healthy ones, as far as availability allows.
     """
-    if not old:
-        return {}
     _, unavailable = bounds(deployment)
     floor = wanted(deployment) - unavailable
     # Pods of the new set that are not available yet must be counted as if they never came.
@@ -105,26 +101,21 @@ def _shrink_old(deployment: Obj, new: Obj, old: Sequence[Obj]) -> Sizes:
     return sizes
 
 
-def recreate_step(deployment: Obj, new: Obj | None, old: Sequence[Obj], pods_left: bool) -> Sizes | None:
+def recreate_step(deployment: Obj, new: Obj | None, old: Sequence[Obj], pods_left: bool) -> Sizes:
     """One step of a Recreate rollout.
 
-    The old sets go to zero, and once their pods have ended, the new set goes to its full size. Returns None while it is
-    too early for the new set.
+    The old sets go to zero, and once their pods have ended, the new set goes to its full size.
     """
     down = {name_of(rs): 0 for rs in old if size(rs)}
     if down:
         return down
-    if pods_left:
+    if pods_left or new is None:
         return {}
-    if new is None:
-        return None
     return {name_of(new): wanted(deployment)} if size(new) != wanted(deployment) else {}
 
 
-def saturated(deployment: Obj, rs: Obj | None) -> bool:
+def saturated(deployment: Obj, rs: Obj) -> bool:
     """Whether the ReplicaSet has the Deployment's full size, and all its pods are available."""
-    if rs is None:
-        return False
     goal = wanted(deployment)
     desired = annotations_of(rs).get('deployment.kubernetes.io/desired-replicas')
     return size(rs) == goal and str(goal) == desired and observed(rs, 'availableReplicas') == goal
@@ -166,8 +157,6 @@ def _spread(deployment: Obj, ordered: Sequence[Obj], add: int, surge: int) -> Si
         share = _share(deployment, rs, surge)
         # Wrong annotations must not scale a set in the opposite direction to its Deployment.
         share = max(0, min(share, add - added)) if add > 0 else min(0, max(share, add - added))
-        if add == 0 or size(rs) == 0:
-            share = 0
         sizes[name_of(rs)] = size(rs) + share
         added += share
     left = add - added

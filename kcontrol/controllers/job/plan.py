@@ -144,7 +144,7 @@ def _count(job: Obj, pod: Obj, result: JobTally) -> None:
             result.completed.add(index)
         result.uncounted['succeeded'].append(uid_of(pod))
     elif failed(job, pod):
-        action, message = action_of(job, pod) if is_pod_finished(pod) else ('Count', '')
+        action, message = action_of(job, pod)
         if action == 'FailJob':
             result.verdict = result.verdict or ('PodFailurePolicy', message)
         if action != 'Ignore' and _counts(job, pod):
@@ -278,7 +278,7 @@ def _success(job: Obj, counted: JobTally, active: Sequence[Obj]) -> Verdict | No
     held = get_condition(job, 'SuccessCriteriaMet')
     if held is not None and held.get('status') == 'True':
         return str(held.get('reason')), str(held.get('message'))
-    matched = success_rule(job, counted.completed) if indexed(job) else ''
+    matched = success_rule(job, counted.completed)
     if matched:
         return 'SuccessPolicy', matched
     done = len(counted.completed) if indexed(job) else counted.succeeded + len(counted.uncounted['succeeded'])
@@ -349,8 +349,8 @@ def _carry_on(
     if per_index(job):
         return replace(base, **_by_index(job, counted, active, missing, now))
     pause = backoff_left_s(everything, now, lost) if missing > 0 else 0.0
-    if missing <= 0 or pause > 0:
-        return replace(base, recheck_s=_sooner(pause or None, deadline))
+    if pause > 0:
+        return replace(base, recheck_s=_sooner(pause, deadline))
     create: tuple[int | None, ...] = (None,) * min(missing, CREATE_MAX)
     if indexed(job):
         create = tuple(islice(free_indexes(job, counted.completed, active), len(create)))

@@ -98,14 +98,13 @@ def plan(view: StatefulSetView) -> StatefulSetPlan:
             create.append(Create(ordinal, _from_current(view, ordinal)))
         elif is_pod_finished(pod) and not deleting(pod):
             delete.append(pod)
-        elif not view.ordered or view.available(pod):
+        elif view.available(pod):
             continue
         if view.ordered:
             return StatefulSetPlan(tuple(create), tuple(delete))
-    down = _scale_down(view)
-    if down is not None:
-        delete += down
-        if view.ordered and view.condemned:
+    if view.condemned:
+        delete += _scale_down(view)
+        if view.ordered:
             return StatefulSetPlan(tuple(create), tuple(delete))
     if not create and not delete and view.rolling:
         delete += _update_several(view) if view.gates.is_enabled('MaxUnavailableStatefulSet') else _update_one(view)
@@ -135,11 +134,9 @@ def _from_current(view: StatefulSetView, ordinal: int) -> bool:
     return ordinal < first_updated(view.owner)
 
 
-def _scale_down(view: StatefulSetView) -> list[Obj] | None:
-    """Pods to delete; None when there is nothing to scale away."""
+def _scale_down(view: StatefulSetView) -> list[Obj]:
+    """The pods to delete now, of a set that has some to scale away."""
     condemned = view.condemned
-    if not condemned:
-        return None
     if not view.ordered:
         return [view.pods[o] for o in condemned if not deleting(view.pods[o])]
     highest = view.pods[condemned[0]]
@@ -152,10 +149,13 @@ def _scale_down(view: StatefulSetView) -> list[Obj] | None:
 
 
 def _update_one(view: StatefulSetView) -> list[Obj]:
-    """The old pod to delete for a rolling update: at most one, once all above it are new and available."""
+    """The old pod to delete for a rolling update, once every ordinal has a pod.
+
+    It is at most one, and all above it must be new and available.
+    """
     for ordinal in reversed(wanted(view.owner)):
-        pod = view.pods.get(ordinal)
-        if ordinal < first_updated(view.owner) or pod is None:
+        pod = view.pods[ordinal]
+        if ordinal < first_updated(view.owner):
             return []
         if revision_of(pod) != view.update and not deleting(pod):
             return [pod]
