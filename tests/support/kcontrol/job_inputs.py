@@ -57,7 +57,7 @@ def pod(name, words, index=None, *, counted=False, code=1, ago=3000, age=3600, e
     phase = made['status']['phase']
     if phase in codes:
         made['status']['containerStatuses'] = [exited(codes[phase], ago) | {'restartCount': restarts[0]}]
-    else:
+    elif words != 'unscheduled':
         main, *inits = ({'name': n, 'restartCount': r} for n, r in zip(('c', 'sidecar', 'init'), restarts, strict=True))
         made['status'] |= {'containerStatuses': [main], 'initContainerStatuses': inits}
     return made

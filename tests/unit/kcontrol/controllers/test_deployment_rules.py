@@ -122,6 +122,7 @@ TEN = {'sized_for': (10, 13)}
     'old sets too': (deployment(23), [rs('a', 8, **TEN), rs('b', 5, **TEN)], {'a': 16, 'b': 10}),
     'they shrink in proportion': (deployment(5), [rs('a', 8, **TEN), rs('new', 5, **TEN)], {'a': 5, 'new': 3}),
     'a size of zero leaves no surge': (deployment(0), [rs('a', 8, **TEN), rs('new', 5, **TEN)], {'a': 0, 'new': 0}),
+    'it needs no notes': (deployment(0, 0, paused=True), [rs('a', 8), rs('new', 5)], {'a': 0, 'new': 0}),
     'the largest set gets what rounding leaves':
         (deployment(11), [rs('a', 4, **TEN), rs('b', 5, **TEN), rs('new', 4, **TEN)], {'b': 6}),
     'of equal sets the youngest grows':

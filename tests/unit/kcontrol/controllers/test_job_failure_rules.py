@@ -195,6 +195,7 @@ def test_the_first_fatal_pod_gives_the_job_its_message():
     'too few have': ([{'succeededCount': 4}], None),
     'enough of the named ones have': ([{'succeededIndexes': '0-4', 'succeededCount': 2}], 0),
     'others do not make up for them': ([{'succeededIndexes': '0-4', 'succeededCount': 3}], None),
+    'an empty rule is never met': ([{}], None),
     'the first rule that is met is named': ([{'succeededCount': 4}, {'succeededCount': 2}, {'succeededCount': 1}], 1),
 })  # fmt: skip
 def test_a_success_policy_is_met_by_named_or_counted_indexes(policy, number):

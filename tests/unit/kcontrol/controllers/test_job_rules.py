@@ -3,7 +3,7 @@
 Source: pkg/controller/job/job_controller.go, indexed_job_utils.go; pkg/controller/controller_utils.go (ActivePods).
 """
 
-from kcontrol.controllers.job.plan import CREATE_MAX, plan
+from kcontrol.controllers.job.plan import CREATE_MAX, failed, plan
 from kcore.features.gates import gates_of
 from tests.support.kcontrol.fixtures import NOW
 from tests.support.kcontrol.job_inputs import (
@@ -39,6 +39,7 @@ def deleted(made):
     'a pass creates a limited number': (job(900, 900), [], [None] * CREATE_MAX, ''),
     'a parallelism of zero stops all pods': (job(5, 0), [RUNNING], [], 'r'),
     'a failed pod is replaced': (job(), [FAILED], [None], ''),
+    'a young pod delays no other': (job(2, 2), [pod('a', 'pending', age=1)], [None], ''),
     'a terminating pod is replaced': (job(), [TERMINATING], [None], ''),
     'with the policy Failed, a terminating pod keeps its place': (job(**ONLY_FAILED), [TERMINATING], [], ''),
     'with the policy Failed, it is replaced once it has failed':
@@ -94,6 +95,22 @@ def test_a_lower_parallelism_stops_the_pod_that_has_done_least(goes, stays):
     assert plan(job(5, 1), [stays, goes], NOW).delete == (goes,)
 
 
+@rules('words by_default only_failed', {
+    'a running pod': ('ready', False, False),
+    'a failed pod': ('failed', True, True),
+    'a terminating pod': ('ready terminating', True, False),
+    'a deleted pod that has succeeded': ('succeeded terminating', False, False),
+})  # fmt: skip
+def test_the_replacement_policy_decides_whether_a_pod_has_failed(words, by_default, only_failed):
+    assert failed(job(), pod('a', words)) is by_default
+    assert failed(job(**ONLY_FAILED), pod('a', words)) is only_failed
+
+
+IGNORES_READY = ONLY_FAILED | {
+    'podFailurePolicy': {'rules': [{'action': 'Ignore', 'onPodConditions': [{'type': 'Ready', 'status': 'True'}]}]}
+}
+
+
 def uncounted(**kinds):
     return {'uncountedTerminatedPods': {kind: text.split() for kind, text in kinds.items()}}
 
@@ -127,6 +144,8 @@ def uncounted(**kinds):
     'a failing Job does not wait for the exit of a terminating pod to count it':
         (job(9, activeDeadlineSeconds=1, **ONLY_FAILED), [TERMINATING, pod('a', 'ready terminating', counted=True)],
          {'terminating': 2, **uncounted(failed='t')}, 't'),
+    'a failing Job does not count a pod that its policy ignores':
+        (job(9, activeDeadlineSeconds=1, **IGNORES_READY), [RUNNING], {'active': 1, 'ready': 1}, ''),
     'a succeeding Job does not count the pods that it stops':
         (job(**ONLY_FAILED), [SUCCEEDED, RUNNING, TERMINATING],
          {'active': 1, 'ready': 1, 'terminating': 1, **uncounted(succeeded='s')}, 's t'),
@@ -288,6 +307,8 @@ DONE = having(condition('Complete'))
     'no back-off if no pod is missing': (job(), [JUST_FAILED, RUNNING], None),
     'the time to live of a finished Job': (job(ttlSecondsAfterFinished=80, status=DONE), [], 30),
     'a finished Job without one stays': (job(status=DONE), [], None),
+    'so does one whose end has no time':
+        (job(ttlSecondsAfterFinished=80, status=having({'type': 'Complete', 'status': 'True'})), [], None),
 })  # fmt: skip
 def test_a_job_is_looked_at_again_when_its_next_time_is_due(made, pods, seconds):
     assert plan(made, pods, NOW).recheck_s == seconds

@@ -136,6 +136,8 @@ def test_a_rolling_update_goes_from_the_highest_ordinal_down(spec, row, expected
         (PARALLEL | rolling(maxUnavailable=2), [OLD, OLD, 'new unready'], '', '-1'),
     'so does one below the partition': (PARALLEL | rolling(partition=1), ['old unready', OLD, OLD], '-2', ''),
     'unavailable old pods go first': (PARALLEL, ['old unready', 'old fresh', OLD], '-2', '-1 -0'),
+    'available ones fill the limit':
+        (PARALLEL | rolling(maxUnavailable=2), [OLD, OLD, 'old unready'], '-2', '-2 -1'),
 })  # fmt: skip
 def test_max_unavailable_holds_since_1_37(spec, row, before_137, since_137):
     assert steps(stateful_set(3, **spec), row, '1.36') == before_137

@@ -18,6 +18,7 @@ from tests.support.rules import rules
 
 KINDS = {'i': 'init', 's': 'sidecar', 'e': 'ephemeral'}
 RUNS = {'ran': 60}
+NEVER_BEGAN = {'ran': NOW}
 DONE = {'ended': 0}
 CRASHED = {'ended': 1}
 BACKS_OFF = {'ended': 1, 'backoff_s': 20.0, 'age': 5.0}
@@ -84,7 +85,8 @@ SECOND_ROUND = seen(round=1)
     'an ephemeral container does not take the pod past it': ('s a e', {'s': RUNS, 'e': RUNS}, STARTING, ''),
     'an ephemeral container waits for none': ('i a e', {'i': RUNS}, {}, 'e'),
     'it starts once': ('a e e2', {'e': RUNS}, {}, 'e2 a'),
-    'it never restarts': ('a e', {'a': RUNS, 'e': CRASHED}, {}, ''),
+    'an attempt that never began is no start': ('a e', {'a': RUNS, 'e': NEVER_BEGAN}, {}, 'e'),
+    'an ephemeral container never restarts': ('a e', {'a': RUNS, 'e': CRASHED}, {}, ''),
     'a container that is done lets the others restart': ('a b', {'a': DONE, 'b': CRASHED}, ON_FAILURE, 'b'),
     'none starts in a pod that has failed': ('a', {}, seen(failure=PodFailure('Evicted', '')), ''),
 })  # fmt: skip
