@@ -53,9 +53,13 @@ PLANS = (
     'kcontrol/controllers/statefulset/plan.py',
 )
 """The decisions that stop, restart or replace a pod."""
+TESTS_OF_PLANS = (
+    r'unit/knode/pods/test_plan(_rules)?\.'
+    r'|unit/kcontrol/controllers/test_(\w+_rules|deployment_plan|ordered_plans|proportional_scaling)\.'
+)
 PARTS = {
     **CORE,
-    'plans': Part(PLANS),
+    'plans': Part(PLANS, tests=TESTS_OF_PLANS),
     'knode': Part(('knode',), 60),
     'builder': Part(('kubeling/build',), 42, '/kubeling/build/'),
     'saved': Part(('kubeling/cluster/archives/saved',), 42, '/saved/|/test_saved'),
