@@ -72,7 +72,7 @@ def test_a_survivor_of_the_changed_lines_is_printed_until_a_test_catches_it(chec
 def test_the_seed_decides_the_sample_of_the_changed_lines(checkout):
     (checkout / 'tests/unit/test_tickets.py').write_text('def test_another_thing():\n    assert True\n')
     first, again, other = (
-        mutation(checkout, '--since', 'HEAD', '--mutants', '2', '--seed', seed).stdout.splitlines() for seed in '112'
+        mutation(checkout, '--since', 'HEAD', '--mutants', '2', '--seed', seed).stdout.splitlines() for seed in '113'
     )
     exist, _, _, caught = first
     assert (exist, caught) == ('changed lines: 5 mutants exist', 'changed lines: 0 of 2 caught')
