@@ -6,6 +6,7 @@ Credentials are renewed before each request. After a 401, the request is repeate
 """
 
 import http.client
+import io
 import json
 import re
 import select
@@ -39,6 +40,14 @@ TRIES_MAX = 5
 """Most attempts of a request that is answered with `Retry-After`."""
 RETRY_AFTER_MAX_S = 10.0
 JSON = 'application/json'
+
+
+class _WithoutReadAhead(http.client.HTTPResponse):
+    """A response that leaves the bytes after its head in the socket."""
+
+    def __init__(self, sock: socket.socket, method: str) -> None:
+        super().__init__(sock, method=method)
+        self.fp = io.BufferedReader(self.fp.detach(), 1)
 
 
 class Http:
@@ -220,6 +229,27 @@ class Http:
         finally:
             connection.close()
 
+    def upgrade(
+        self, path: str, params: Mapping[str, Any], protocol: str, headers: Mapping[str, str]
+    ) -> tuple[socket.socket, dict[str, str]]:
+        """Switch a new connection to a protocol. Returns its socket, and the answer's headers by lower-case names."""
+        self.renew()
+        connection = self._open()
+        connection.response_class = _WithoutReadAhead
+        url = urlsplit(self.server).path + _url(path, params)  # the time limit is not for what follows the upgrade
+        try:
+            response = self._send(
+                connection, 'GET', url, None, {'Connection': 'Upgrade', 'Upgrade': protocol, **headers}
+            )
+            if response.status != 101:
+                raise error_of_response(response.status, response.read())
+            sock, connection.sock = connection.sock, None
+            return sock, {name.lower(): value for name, value in response.getheaders()}
+        except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
+            raise Unreachable(f'GET {path}: {self._why(e)}') from None
+        finally:
+            connection.close()
+
     def lines(
         self,
         path: str,
@@ -338,15 +368,20 @@ class Http:
             from kclient.blocking.proxied import through  # noqa: PLC0415 — most commands meet no proxy
 
             return through(proxy, (host, port), tls, name, within_s)
-        raw = socket.create_connection((host, port), timeout=within_s)
+        raw = socket.create_connection((_encoded(host), port), timeout=within_s)
         raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return tls.wrap_socket(raw, server_hostname=name) if tls else raw  # a failed handshake closes the socket
+        return tls.wrap_socket(raw, server_hostname=_encoded(name)) if tls else raw  # a failure closes the socket
 
 
 def http_for_command(config: ClientConfig, command: str, acting_as: Headers = ()) -> Http:
     """A connection whose writes name the command as their cause."""
     own = ('User-Agent', f'kctl/{__version__}'), (causes.CAUSE_HEADER, causes.Cause(command).header())
     return Http(config, [*own, *acting_as])
+
+
+def _encoded(host: str) -> Any:
+    """A host's name as sockets take it. For a string they load the tables of IDNA, even if it is ASCII."""
+    return host.encode('ascii' if host.isascii() else 'idna')
 
 
 def _readable(kept: socket.socket) -> bool:

@@ -3,12 +3,12 @@
 Source of the rules and texts: kubectl pkg/cmd/cp.
 """
 
+import io
 import os
 import posixpath
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Buffer, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 import click
 
@@ -22,8 +22,7 @@ from kctl.verbs.lib.containers import default_container, valid_container
 from kctl.verbs.lib.session import Session, Verb, warn, with_session
 
 
-@dataclass(frozen=True, slots=True)
-class Place:
+class Place(NamedTuple):
     """One argument: `[[NAMESPACE/]POD:]PATH`. Without a pod, the path is on this machine."""
 
     path: str
@@ -31,14 +30,30 @@ class Place:
     namespace: str = ''
 
 
-@dataclass(frozen=True, slots=True)
-class Container:
+class Container(NamedTuple):
     session: Session
     pod: Obj
     name: str
 
     def run(self, words: list[str], ends: streams.Streams) -> int:
         return streams.connect(self.session, self.pod, self.name, ends, words)
+
+
+class _Pieces(io.RawIOBase):
+    """Pieces of bytes as a file."""
+
+    def __init__(self, pieces: Iterator[bytes]) -> None:
+        self._pieces = filter(None, pieces)
+        self._piece = io.BytesIO()
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Buffer) -> int:
+        if size := self._piece.readinto(buffer):
+            return size
+        self._piece = io.BytesIO(next(self._pieces, b''))
+        return self._piece.readinto(buffer)
 
 
 @click.command('cp', cls=Verb)
@@ -107,22 +122,10 @@ def _upload(container: Container, source: str, target: str, *, preserve: bool) -
 
 def _download(container: Container, source: str, target: str) -> int:
     """Copy to the path `target`. Returns the exit code of `tar`."""
-    reading, writing = os.pipe()
-
-    def unpack_pipe() -> None:
-        with os.fdopen(reading, 'rb') as archive:
-            unpack(archive, source, target)
-
-    code = 0
-    with ThreadPoolExecutor(1) as pool:
-        unpacked = pool.submit(unpack_pipe)
-        # The pipe breaks if the unpacking has failed, whose error is raised below.
-        with suppress(BrokenPipeError), os.fdopen(writing, 'wb') as pipe:
-
-            def write(data: bytes) -> None:
-                pipe.write(data)
-
-            code = container.run(['tar', 'cf', '-', source], streams.Streams(write=write))
-    if not (code and isinstance(unpacked.exception(), CutArchive)):  # `tar` has said why it stopped
-        unpacked.result()
-    return code
+    with streams.running(*container, streams.Streams(), ['tar', 'cf', '-', source]) as tar:
+        try:
+            unpack(io.BufferedReader(_Pieces(tar.output())), source, target)
+        except CutArchive:
+            if not tar.code:  # else `tar` has said why it stopped
+                raise
+    return tar.code

@@ -19,7 +19,7 @@ class Packer:
         self.is_complete = False
         """Whether all entries have been read."""
         self.failure: CommandError | None = None
-        """Why the archive has ended early. `read` runs in a thread, where nobody would see it raised."""
+        """Why the archive has ended early. It is not raised, so that `tar` can write the files before it."""
         self._pieces = self._archive(path, name)
 
     def read(self) -> bytes:

@@ -7,7 +7,6 @@ from collections.abc import Callable
 from typing import Any
 
 from kclient.blocking.errors import CommandError, Unreachable
-from kcore import imports
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj, is_pod_finished, is_pod_ready, status_of
 from kctl.verbs.lib import streams
@@ -19,9 +18,6 @@ from kctl.verbs.lib.watching import states
 
 def follow(session: Session, pod: Obj, options: dict[str, Any], timeout_s: float) -> int:
     """Attach to a new pod until its program ends. Returns the exit code. Raises CommandError, ApiError."""
-    with imports.quickly():
-        import aiohttp  # noqa: F401, PLC0415 — while the pod starts, so that little lies between its log and the stream
-
     target = Target(session.catalog.find(PODS.plural), pod['metadata']['name'], pod['metadata']['namespace'])
     pod = _wait(session, target, timeout_s, lambda now: is_pod_finished(now) or is_pod_ready(now))
     _relay(session, target, pod, options)

@@ -4,36 +4,26 @@ Each message begins with the number of its channel: 0 standard input, 1 output, 
 size, 255 the end of another channel.
 """
 
-from __future__ import annotations
-
-import asyncio
 import contextlib
 import json
 import os
-import shutil
 import sys
 import termios
-import threading
 import tty
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import NamedTuple
 
-from kclient.blocking.errors import CommandError, Unreachable, error_of_response
-from kcore import imports, tasks
+from kclient.blocking.errors import CommandError, Unreachable
+from kclient.blocking.websocket import WebSocket
+from kclient.errors import ApiError
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
 from kctl.verbs.lib.session import Session, warn
 
-if TYPE_CHECKING:
-    import aiohttp
-
 STDIN, STDOUT, STDERR, STATUS, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 PROTOCOLS = ('v5.channel.k8s.io', 'v4.channel.k8s.io')
 CHUNK = 262_144
-"""About the most bytes of standard input in one message. Each message passes a thread and a queue."""
-CHUNKS_WAITING_MAX = 4
-"""The most chunks of standard input that may wait to be sent. At the limit, reading pauses."""
+"""About the most bytes of standard input in one message."""
 
 
 def write_output(data: bytes) -> None:
@@ -41,18 +31,13 @@ def write_output(data: bytes) -> None:
     sys.stdout.buffer.flush()
 
 
-def _read_input() -> bytes:
-    return os.read(sys.stdin.fileno(), CHUNK)
-
-
-@dataclass(frozen=True, slots=True)
-class Streams:
+class Streams(NamedTuple):
     """This end of a program's input and output."""
 
     stdin: bool = False
     tty: bool = False
-    read: Callable[[], bytes] = _read_input
-    """Returns the next piece of the input, or nothing at its end."""
+    read: Callable[[], bytes] | None = None
+    """In place of standard input: returns the next piece at once, or nothing at the end."""
     write: Callable[[bytes], None] = write_output
 
 
@@ -68,94 +53,78 @@ def connect(session: Session, pod: Obj, container: str, streams: Streams, comman
 
     Raises CommandError, Unreachable.
     """
-    params = [*(('command', word) for word in command), ('container', container), ('stdout', 'true')]
-    params += [('stdin', 'true')] if streams.stdin else []
-    params += [('tty' if streams.tty else 'stderr', 'true')]
+    with running(session, pod, container, streams, command) as program:
+        for data in program.output():
+            streams.write(data)
+    return program.code
+
+
+class Program:
+    """A program in a container. It gets its input only while its output is read."""
+
+    def __init__(self, connection: WebSocket, streams: Streams) -> None:
+        self.code = 0
+        """The exit code, once the output has ended."""
+        self._connection = connection
+        self._read = streams.read
+        self._has_input = streams.stdin
+
+    def output(self) -> Iterator[bytes]:
+        """Yield the standard output until the server sends its Status. Raises CommandError, Unreachable."""
+        while self._connection.is_open:
+            self._feed_or_wait()
+            for message in filter(None, self._connection.arrived()):
+                channel = message[0]
+                data = message[1:]
+                if channel == STATUS:
+                    self.code = _exit_code(json.loads(data))
+                    return
+                if channel == STDOUT:
+                    yield data
+                elif channel == STDERR:
+                    sys.stderr.buffer.write(data)
+                    sys.stderr.buffer.flush()
+        raise Unreachable('the connection ended without the outcome of the command')
+
+    def _feed_or_wait(self) -> None:
+        if not (self._has_input and self._connection.can_send):
+            self._connection.wait()
+        elif self._read:
+            self._feed(self._read())
+        elif self._connection.wait(sys.stdin.fileno()):
+            self._feed(os.read(sys.stdin.fileno(), CHUNK))
+
+    def _feed(self, data: bytes) -> None:
+        self._has_input = bool(data)
+        if data:
+            self._connection.send(bytes([STDIN]) + data)
+        elif self._connection.protocol == PROTOCOLS[0]:
+            self._connection.send(bytes([CLOSE, STDIN]))
+
+
+@contextlib.contextmanager
+def running(session: Session, pod: Obj, container: str, streams: Streams, command: Sequence[str]) -> Iterator[Program]:
+    """Like `connect`, for a caller that reads the output itself."""
+    params = {'command': list(command), 'container': container, 'stdout': True, 'stdin': streams.stdin}
+    params['tty' if streams.tty else 'stderr'] = True
     path = PODS.path(pod['metadata']['namespace'], pod['metadata']['name'], 'exec' if command else 'attach')
-    return asyncio.run(_run(session, path, params, streams))
-
-
-async def _run(session: Session, path: str, params: list[tuple[str, str]], streams: Streams) -> int:
-    with imports.quickly():
-        import aiohttp  # noqa: PLC0415
-
-        from kclient.proxies import proxy_for  # noqa: PLC0415
-        from kcore.env import Env  # noqa: PLC0415
-        from kcore.network import http, socks  # noqa: PLC0415
-
-    headers = session.http.headers
-    config = session.http.config
-    server = session.http.server
-    async with http.session(Env.real(), headers=headers, raise_for_status=_check_upgrade) as web:
-        assert web.connector is not None
-        socks.add_socks(web.connector)
-        try:
-            connection = web.ws_connect(
-                server + path,
-                params=params,
-                protocols=PROTOCOLS,
-                ssl=config.ssl_context() or True,
-                max_msg_size=0,
-                proxy=proxy_for(server, config.proxy) or None,
-                server_hostname=config.server_name or None,
-            )
-            async with connection as ws:
-                with _raw_terminal(streams.tty):
-                    return await _talk(ws, streams)
-        except aiohttp.ClientError as e:
-            raise Unreachable(f'unable to connect to the container: {http.failure_text(e)}') from None
-
-
-async def _check_upgrade(response: aiohttp.ClientResponse) -> None:
-    """Raise for a refused upgrade. aiohttp's own error lacks the body, which has the reason."""
-    if response.status != 101:
-        raise CommandError(f'unable to upgrade connection: {error_of_response(response.status, await response.read())}')
-
-
-async def _talk(ws: aiohttp.ClientWebSocketResponse, streams: Streams) -> int:
-    """Relay the command's input and output until the server sends its Status, and return the exit code."""
-    feeder = tasks.start_detached('standard input', _feed(ws, streams.read)) if streams.stdin else None
-    if streams.tty:
-        size = shutil.get_terminal_size()
-        await ws.send_bytes(bytes([RESIZE]) + json.dumps({'Width': size.columns, 'Height': size.lines}).encode())
     try:
-        async for message in ws:
-            if not isinstance(message.data, bytes) or not message.data:
-                continue
-            channel = message.data[0]
-            data = message.data[1:]
-            if channel == STATUS:
-                return _exit_code(json.loads(data))
-            if channel == STDOUT:
-                streams.write(data)
-            elif channel == STDERR:
-                sys.stderr.buffer.write(data)
-                sys.stderr.buffer.flush()
-    finally:
-        await tasks.stop(feeder)
-    raise Unreachable('the connection ended without the outcome of the command')
+        connection = WebSocket(session.http, path, params, PROTOCOLS)
+    except ApiError as e:
+        raise CommandError(f'unable to upgrade connection: {e}') from None
+    except Unreachable as e:
+        raise Unreachable(f'unable to connect to the container: {e}') from None
+    with contextlib.closing(connection), _raw_terminal(streams.tty):
+        if streams.tty:
+            connection.send(bytes([RESIZE]) + _terminal_size())
+        yield Program(connection, streams)
 
 
-async def _feed(ws: aiohttp.ClientWebSocketResponse, next_piece: Callable[[], bytes]) -> None:
-    """Send standard input. A daemon thread reads it, so that waiting for a key does not hold up the program's exit."""
-    loop = asyncio.get_running_loop()
-    chunks: asyncio.Queue[bytes] = asyncio.Queue()
-    slots = threading.Semaphore(CHUNKS_WAITING_MAX)
+def _terminal_size() -> bytes:
+    import shutil  # noqa: PLC0415 — it loads the compression libraries
 
-    def read() -> None:
-        data = b'-'
-        while data:
-            slots.acquire()
-            data = next_piece()
-            with contextlib.suppress(RuntimeError):  # the loop has ended: so does this thread
-                loop.call_soon_threadsafe(chunks.put_nowait, data)
-
-    threading.Thread(target=read, daemon=True).start()
-    while data := await chunks.get():
-        await ws.send_bytes(bytes([STDIN]) + data)
-        slots.release()
-    if ws.protocol == PROTOCOLS[0]:
-        await ws.send_bytes(bytes([CLOSE, STDIN]))
+    size = shutil.get_terminal_size()
+    return json.dumps({'Width': size.columns, 'Height': size.lines}).encode()
 
 
 @contextlib.contextmanager
