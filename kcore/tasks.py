@@ -23,6 +23,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, NoReturn
 
 from kcore.backoff import Backoff
+from kcore.bad_setting import BadSetting as BadSetting  # noqa: PLC0414 — components import it from here
 from kcore.env import Env
 from kcore.loggers import LibraryLogger
 
@@ -31,10 +32,6 @@ log = LibraryLogger('kcore.tasks')
 EXIT_DAMAGED = os.EX_DATAERR
 CANCEL_AGAIN_S = 30.0
 """A supervised task that still runs this long after its cancellation is cancelled again."""
-
-
-class BadSetting(Exception):
-    """Something that a person configured cannot be used; the text names it and is enough, without a traceback."""
 
 
 class DataLost(Exception):

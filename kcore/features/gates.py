@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import cache, lru_cache
 
+from kcore.bad_setting import BadSetting
 from kcore.features.table import GATES, NEWEST, OLDEST_RELEASE, RELEASES, REMOVED, UNGATED_CHANGES, Gate
-from kcore.tasks import BadSetting
 
 RELEASE_HEADER = 'Kubeling-Release'
 """The header in which an API server sends `Gates.text`."""

@@ -11,6 +11,7 @@ Source: apimachinery/pkg/util/strategicpatch/patch.go and jsonmergepatch/patch.g
 from collections import Counter
 from typing import Any
 
+from kcore import imports
 from kcore.meta.equality import equal
 from kcore.meta.objects import Obj
 from kcore.meta.schema import ANY, Node
@@ -29,7 +30,8 @@ def patch(last: Obj, wanted: Obj, live: Obj, schema: Node | None) -> Obj:
 
 def for_kind(last: Obj, wanted: Obj, live: Obj) -> tuple[str, Obj]:
     """The type of patch that the live object's kind takes, and the three-way patch."""
-    from kapi.schemas import builtin  # noqa: PLC0415 — only when there is something to compare
+    with imports.quickly():
+        from kapi.schemas import builtin  # noqa: PLC0415 — only when there is something to compare
 
     group, _, version = live['apiVersion'].rpartition('/')
     schema = builtin.find_builtin_schema(group, version, live['kind'])
