@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import quote
 
 from kclient.errors import ConfigError
@@ -30,8 +30,7 @@ _CONTROL_CHARACTER = re.compile(r'[\x00-\x08\n-\x1f\x7f]')
 """What the value of a header must not contain. Source: RFC 9110, 5.5."""
 
 
-@dataclass(frozen=True, slots=True)
-class Origin:
+class Origin(NamedTuple):
     """What a ClientConfig was made from, and how to make it anew."""
 
     path: Path
@@ -112,7 +111,7 @@ class ClientConfig:
             return self
         if origin.plugin is not None and (was_refused or origin.is_expired(env)):
             given = origin.plugin()
-            origin = replace(origin, ends=given.ends)
+            origin = origin._replace(ends=given.ends)
             return replace(self, token=given.token, client_cert=given.certificate, client_key=given.key, origin=origin)
         if origin.token_file is None:
             return self
@@ -150,7 +149,7 @@ def load(
     if insecure and authority and has_tls:
         raise ConfigError(f'{cluster.file}: {AUTHORITY_AND_INSECURE}')
     # As in client-go, no credentials are sent without TLS.
-    login = user if has_tls else replace(user, body={})
+    login = user if has_tls else user._replace(body={})
     if login.body.get('auth-provider') is not None:
         raise ConfigError(f'{user.file}: users[].user.auth-provider is not supported; `exec` has taken its place')
     token = _token(files, login)

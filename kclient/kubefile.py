@@ -10,9 +10,8 @@ import binascii
 import os
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from kclient.errors import ConfigError
 from kcore import goyaml, yamltree
@@ -23,8 +22,7 @@ FILE_FIELDS = ('certificate-authority', 'client-certificate', 'client-key')
 """The fields that name a file. Each has a sibling with `-data`, which holds the content instead."""
 
 
-@dataclass(frozen=True, slots=True)
-class Entry:
+class Entry(NamedTuple):
     """A named context, cluster or user."""
 
     name: str

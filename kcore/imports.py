@@ -6,10 +6,12 @@ imports finds nothing. Everything that a block changes is restored when it ends.
 
 import gc
 import os
+import re
 import sys
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from typing import Any
 
 
 @contextmanager
@@ -24,6 +26,8 @@ def quickly() -> Iterator[None]:
             restore.callback(gc.enable)
             if 'aiohttp' not in sys.modules and threading.active_count() == 1:  # threads share the environment
                 restore.enter_context(_without_ca_bundle())
+            if 'yaml' not in sys.modules:
+                restore.enter_context(_with_late_patterns_in('email', 'yaml'))
             if 'rich' not in sys.modules:  # structlog imports it if it is installed, which costs each process 5 MB
                 sys.modules['rich'] = None  # type: ignore[assignment]
                 restore.callback(sys.modules.pop, 'rich')
@@ -48,6 +52,37 @@ def as_library() -> Iterator[None]:
             gc.unfreeze()  # the modules are now in the oldest generation, and no collection had to walk over them
     finally:
         gc.enable()
+
+
+class _LatePattern:
+    """A regular expression that is compiled when one of its methods is first used."""
+
+    def __init__(self, *arguments: Any) -> None:
+        self._arguments = arguments
+
+    def __getattr__(self, name: str) -> Any:
+        found = vars(self)[name] = getattr(re.compile(*self._arguments), name)
+        return found
+
+
+@contextmanager
+def _with_late_patterns_in(*packages: str) -> Iterator[None]:
+    """Within the block, the regular expressions of these packages are not compiled until they are used.
+
+    Half of PyYAML's import compiles those of its own reader and resolver, which `kcore.goyaml` does not use.
+    `http.client` imports `email`, and uses few of its expressions.
+    """
+    compile_now = re.compile
+
+    def compile_for_caller(pattern: Any, flags: int = 0) -> Any:
+        is_late = sys._getframe(1).f_globals.get('__package__') in packages
+        return _LatePattern(pattern, flags) if is_late else compile_now(pattern, flags)
+
+    re.compile = compile_for_caller
+    try:
+        yield
+    finally:
+        re.compile = compile_now
 
 
 @contextmanager

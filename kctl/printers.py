@@ -8,12 +8,10 @@ from typing import Any
 
 import click
 
-from kclient.blocking import jsonpath
 from kclient.blocking.errors import CommandError, UnsupportedUsage
-from kclient.blocking.jsonpath import with_html_escapes
 from kcore import goyaml
 from kcore.columns import Columns
-from kcore.escaping import for_terminal, raw
+from kcore.escaping import for_terminal, raw, with_html_escapes
 from kcore.meta.objects import Obj
 from kubeling.files import read_argument_file
 
@@ -122,6 +120,8 @@ def in_order(items: list[Obj], path: str, object_of: Callable[[Obj], Obj]) -> li
     """Sort items by the field at `path`, if given: those without it, then numbers and quantities, then text."""
 
     def values_of(item: Obj) -> list[Any]:
+        from kclient.blocking import jsonpath  # noqa: PLC0415 — most commands have no path to compile
+
         return jsonpath.find(jsonpath.relaxed(path), object_of(item))
 
     def key(item: Obj) -> tuple[int, Any]:
@@ -142,6 +142,8 @@ def in_order(items: list[Obj], path: str, object_of: Callable[[Obj], Obj]) -> li
 
 def _columns(spec: str) -> list[tuple[str, str]]:
     """The titles and paths of `NAME:.metadata.name,NODE:.spec.nodeName`. Raises CommandError."""
+    from kclient.blocking import jsonpath  # noqa: PLC0415
+
     columns: list[tuple[str, str]] = []
     for part in _split_commas(spec):
         title, colon, path = part.partition(':')
@@ -195,7 +197,7 @@ class Format:
         if self.name.endswith('-file'):
             self._read(read_argument_file(Path(self._template)).decode('utf-8-sig', 'replace'))
         if self.name.startswith('jsonpath'):
-            jsonpath.render(self._template, {})  # a mistake shows before anything is changed
+            self._by_paths([], {})  # a mistake shows before anything is changed
         self._columns = _columns(self._template) if self.name == 'custom-columns' else []
         self._headers = headers or name.lower() == 'custom-columns-file'  # kubectl always prints a file's headers
         self._widths = Columns()
@@ -232,6 +234,13 @@ class Format:
                 return ('' if self._first else '---\n') + to_yaml(whole)
             case 'json':
                 return to_json(whole)
+            case _:
+                return self._by_paths(items, whole)
+
+    def _by_paths(self, items: Sequence[Obj], whole: Obj) -> str:
+        from kclient.blocking import jsonpath  # noqa: PLC0415
+
+        match self.name:
             case 'jsonpath':
                 return jsonpath.render(self._template, whole)
             case 'jsonpath-as-json':

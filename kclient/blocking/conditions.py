@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 
-from kclient.blocking import jsonpath
 from kclient.blocking.errors import CommandError
 from kcore.meta.objects import Obj, status_of
 
@@ -30,7 +29,7 @@ def parse_condition(text: str, *, single: bool = False) -> Callable[[Obj | None]
                 example = "--for=jsonpath='{.status.readyReplicas}'=3"
                 raise CommandError(f'jsonpath wait has to have a value after equal sign, like {example}')
             path = rest[:end] + tail
-            return lambda obj: obj is not None and _field(obj, jsonpath.relaxed(path), value, single=single)
+            return lambda obj: obj is not None and _field(obj, path, value, single=single)
         case _:
             raise CommandError(f'unrecognized condition: "{text}"')
 
@@ -50,6 +49,9 @@ def _has(obj: Obj, name: str, value: str) -> bool:
 
 
 def _field(obj: Obj, path: str, value: str, *, single: bool) -> bool:
+    from kclient.blocking import jsonpath  # noqa: PLC0415 — most conditions have no path
+
+    path = jsonpath.relaxed(path)
     found = jsonpath.find(path, obj)
     if single and len(found) > 1:
         raise CommandError('given jsonpath expression matches more than one value')

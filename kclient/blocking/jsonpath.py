@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import Any
 
 from kclient.blocking.errors import CommandError
+from kcore.escaping import with_html_escapes
 from kcore.meta.jsonpath import QUOTED_PATTERN, JsonPath, NoSuchIndex, PathError, unquote
 
 NODES_MAX = 1_000
@@ -24,11 +25,6 @@ class Loop:
 
     path: JsonPath
     body: list[Loop | JsonPath | str] = field(default_factory=list)
-
-
-def with_html_escapes(text: str) -> str:
-    """JSON with the characters escaped that Go escapes for HTML."""
-    return re.sub('[<>&\u2028\u2029]', lambda found: f'\\u{ord(found[0]):04x}', text)
 
 
 def compact_json(value: Any) -> str:

@@ -1,7 +1,7 @@
 """Reads the discovery documents, in which an API server lists its groups, versions and resources."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from typing import NamedTuple
 
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj
@@ -16,8 +16,7 @@ AGGREGATED = ','.join(
 """The Accept header that asks for all resources in one answer. An older server lists only the versions."""
 
 
-@dataclass(frozen=True, slots=True)
-class ServedResource:
+class ServedResource(NamedTuple):
     """One resource that the server serves."""
 
     resource: Resource
@@ -34,8 +33,7 @@ class ServedResource:
         return f'{self.resource.kind.lower()}.{group}' if group else self.resource.kind.lower()
 
 
-@dataclass(frozen=True, slots=True)
-class GroupVersion:
+class GroupVersion(NamedTuple):
     """One version of a group."""
 
     group: str

@@ -4,7 +4,7 @@ Source: golang.org/x/net/http/httpproxy.
 """
 
 import os
-from dataclasses import dataclass
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from kcore.ip import ip_range, is_loopback, parse_ip, unmapped
@@ -15,8 +15,7 @@ PROXY_PORTS = {'http': 80, 'https': 443, **dict.fromkeys(SOCKS_SCHEMES, 1080)}
 """The default port of each scheme that a proxy can have."""
 
 
-@dataclass(frozen=True, slots=True)
-class Proxies:
+class Proxies(NamedTuple):
     """The URLs of the proxies for http and https, each empty if there is none, and the entries of NO_PROXY."""
 
     http: str = ''

@@ -9,16 +9,18 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from operator import itemgetter
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import orjson
 
 from kclient.blocking.errors import CommandError
 from kclient.errors import ApiError
 from kcore.logql.model import API, CUT, LEVEL, LEVELS, LINES_MAX, pod_label_name
-from kcore.meta import selectors
 from kcore.meta.objects import Obj
 from kctl.verbs.lib.session import Session, warn
+
+if TYPE_CHECKING:
+    from kcore.meta.selectors import Requirement
 
 
 class Line(NamedTuple):
@@ -32,6 +34,8 @@ class Line(NamedTuple):
 
 def matchers_of(selector: str) -> list[str]:
     """The LogQL matchers for a selector of pod labels. Raises CommandError."""
+    from kcore.meta import selectors  # noqa: PLC0415 — the log of one pod needs none
+
     try:
         return [_matcher(requirement) for requirement in selectors.parse_label_selector(selector).requirements]
     except selectors.SelectorError as e:
@@ -63,7 +67,7 @@ def _selector(exact: Mapping[str, str], *more: str) -> str:
     return '{' + ', '.join([*matchers, *more]) + '}'
 
 
-def _matcher(requirement: selectors.Requirement) -> str:
+def _matcher(requirement: Requirement) -> str:
     name = pod_label_name(requirement.key)
     op = requirement.op
     if op in ('gt', 'lt'):

@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from kclient.blocking.errors import CommandError, ObjectFailures
-from kclient.errors import ApiError
+from kclient.errors import ApiError, ConfigError
+from kcore import imports
 from kcore.counts import counted
 from kcore.meta.gvk import BadNameError
 from kcore.meta.objects import Obj
@@ -191,9 +192,9 @@ class Session:
 
     @cached_property
     def config(self) -> ClientConfig:
-        from kclient.errors import ConfigError  # noqa: PLC0415 — only commands that talk to a server pay for it
-        from kclient.kubeconfig import load  # noqa: PLC0415
-        from kcore.env import Env  # noqa: PLC0415
+        with imports.quickly():  # only commands that talk to a server pay for these
+            from kclient.kubeconfig import load  # noqa: PLC0415
+            from kcore.env import Env  # noqa: PLC0415
 
         env = Env.real()
         try:
@@ -220,7 +221,8 @@ class Session:
 
     @cached_property
     def http(self) -> Http:
-        from kclient.blocking.http import http_for_command  # noqa: PLC0415
+        with imports.quickly():
+            from kclient.blocking.http import http_for_command  # noqa: PLC0415
 
         http = http_for_command(self.config, self.command, self.acting_as)
         given = self.flags.overrides
@@ -261,7 +263,8 @@ class Session:
 
     @cached_property
     def catalog(self) -> Catalog:
-        from kclient.blocking.discovery import discover  # noqa: PLC0415
+        with imports.quickly():
+            from kclient.blocking.discovery import discover  # noqa: PLC0415
 
         return discover(self.http)
 

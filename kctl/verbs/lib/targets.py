@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kclient.blocking.errors import CommandError
 from kclient.errors import ApiError
@@ -51,8 +51,7 @@ class Target:
         return self.manifest.doing(what) if self.manifest else ''
 
 
-@dataclass(frozen=True, slots=True)
-class Selection:
+class Selection(NamedTuple):
     """The objects of one resource that match label and field selectors.
 
     It can only be read: a verb changes its objects one by one.

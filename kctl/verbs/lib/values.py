@@ -13,7 +13,7 @@ from typing import Any
 import click
 
 from kclient.blocking.errors import CommandError
-from kcore.meta import names, quantity, selectors
+from kcore.meta import names
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import flags
 from kubeling.files import read_argument_file
@@ -53,6 +53,8 @@ def int_or_string(text: str) -> int | str:
 
 def quantities(text: str) -> dict[str, str]:
     """The resources in `cpu=1,memory=1Gi`. Raises CommandError."""
+    from kcore.meta import quantity  # noqa: PLC0415 — with `decimal`, it would delay each `kctl label`
+
     try:
         found = (pair(part, 'resource') for part in text.split(',') if text)
         return {name: quantity.canonical(amount) for name, amount in found}
@@ -62,6 +64,8 @@ def quantities(text: str) -> dict[str, str]:
 
 def label_selector(text: str) -> Obj:
     """A selector such as `a=b,c in (d)`, in the form of the API's objects. Raises CommandError."""
+    from kcore.meta import selectors  # noqa: PLC0415 — few commands parse one
+
     try:
         requirements = selectors.parse_label_selector(text).requirements
     except selectors.SelectorError as e:

@@ -7,7 +7,6 @@ import threading
 
 from kclient.blocking.errors import CommandError
 from kcore.env import Env
-from kcore.meta import selectors
 from kcore.meta.objects import Obj, controller_of, get_condition, name_of, spec_of, status_of
 from kctl.verbs.lib.session import Session
 from kctl.verbs.lib.watching import RETRY_S
@@ -51,6 +50,8 @@ def _owner(job: Obj) -> tuple[str, str]:
 
 def selector_of(obj: Obj, label: str) -> str:
     """The selector of an object's pods. Services and many custom resources have a plain map. Raises CommandError."""
+    from kcore.meta import selectors  # noqa: PLC0415 — a command for one pod needs none
+
     selector = spec_of(obj).get('selector')
     if isinstance(selector, dict) and selector:
         if all(isinstance(value, str) for value in selector.values()):

@@ -7,6 +7,11 @@ import pytest
 
 UNUSED = {
     'kctl.main, kctl.verbs.get, kctl.verbs.logs, kclient.blocking.discovery': 'asyncio concurrent subprocess',
+    'kctl.main, kctl.verbs.exec, kctl.verbs.cp, kctl.verbs.run': 'asyncio aiohttp concurrent',
+    'kctl.main, kctl.verbs.apply, kapi.schemas.builtin': 'asyncio structlog',
+    'kctl.main, kctl.verbs.get, kctl.verbs.label, kctl.verbs.logs, kctl.verbs.wait, kctl.verbs.version': (
+        'decimal platform kcore.meta.jsonpath kcore.meta.selectors'
+    ),
     'kctl.main, kctl.verbs.get, kctl.verbs.cluster, kubeling.cluster.lifecycle.down': (
         'aiohttp pydantic cryptography kapi'
     ),
@@ -27,6 +32,23 @@ print(*sys.modules)
 if 'aiohttp' in sys.modules and not {'kubeling.cluster.lifecycle.readiness', 'kubeling.testing'} & sys.modules.keys():
     assert not sys.modules['aiohttp.connector']._SSL_CONTEXT_VERIFIED.get_ca_certs()
 """
+LATE_PATTERNS = """
+import re
+from kcore import imports
+before = re.compile
+with imports.quickly():
+    import yaml
+    from kcore.meta import times
+print(re.compile is before, *(type(p).__name__ for p in (yaml.reader.Reader.NON_PRINTABLE, times._PART)))
+print(yaml.safe_load('[1, 2001-02-03, "a"]'))
+"""
+
+
+def test_pyyaml_compiles_its_expressions_only_when_it_uses_them():
+    assert subprocess.check_output([sys.executable, '-c', LATE_PATTERNS], text=True).splitlines() == [
+        'True _LatePattern Pattern',
+        "[1, datetime.date(2001, 2, 3), 'a']",
+    ]
 
 
 @pytest.mark.parametrize('modules', UNUSED)
