@@ -35,7 +35,7 @@ from kingress.routing.table import Backend, HostRules, PortSite, RoutingRule, Ru
 from scripts.lab import progress
 from scripts.lab.waiting import until_sync
 
-BACKEND, OURS, NGINX, SEVERAL = (f'127.241.{os.getpid() % 256}.{n}' for n in range(1, 5))
+BACKEND, OURS, NGINX, SEVERAL, SPARE = (f'127.241.{os.getpid() % 256}.{n}' for n in range(1, 6))
 PORTS = {'http': 18080, 'https': 18443}
 CORES = sorted(os.sched_getaffinity(0))
 PROXY_CORE = CORES[:1]
@@ -54,7 +54,14 @@ HEADERS = (
     'Sec-Fetch-Mode: navigate',
     'Sec-Fetch-Site: same-origin',
 )
-BACKEND_CONFIG = f'server {{ listen {BACKEND}:{PORTS["http"]} backlog=4096; return 200 {"x" * 512}; }}'
+PATH = '/shop/items/42?view=full'
+LARGE_PATH, LARGE_BYTES = '/static/large', 1_000_000
+BACKEND_CONFIG = f"""
+server {{
+  listen {BACKEND}:{PORTS['http']} backlog=4096;
+  location / {{ return 200 {'x' * 512}; }}
+  location = {LARGE_PATH} {{ alias large; sendfile on; }}
+}}"""
 PROXY_CONFIG = f"""
 upstream app {{ server {BACKEND}:{PORTS['http']}; keepalive 1100; keepalive_requests 100000000; }}
 server {{
@@ -64,7 +71,7 @@ server {{
     proxy_pass http://app; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_set_header Host $http_host;
     proxy_set_header X-Forwarded-For $remote_addr; proxy_set_header X-Real-IP $remote_addr;
     proxy_set_header X-Forwarded-Proto $scheme; proxy_set_header X-Forwarded-Port $server_port;
-    proxy_set_header X-Forwarded-Host $http_host;
+    proxy_set_header X-Forwarded-Host $http_host; proxy_max_temp_file_size 0;
   }}
 }}"""
 REPORT = """done = function(s, latency)
@@ -84,11 +91,12 @@ Mark = Callable[[], None]
 Load = Callable[[str, Mark], dict[str, float]]
 
 
-async def proxy(address: str, ready: Connection) -> None:
+async def proxy(address: str, ready: Connection, *, routes: int = 5) -> None:
+    """routes: the number of paths of each host."""
     limits = RuleLimits(read_s=60, nginx=NginxCheck(lambda gap, case, subject: None, 'Ingress ns/app'))
     hosts = {f'app-{n}.example.com'.encode(): HostRules() for n in range(100)}
     for paths in hosts.values():
-        for path in (b'/', b'/api', b'/shop', b'/static', b'/account'):
+        for path in (b'/', b'/shop', b'/static', *(b'/shop/part-%d' % n for n in range(routes - 3))):
             paths.add('prefix', path, RoutingRule((Backend('ns/app'),), limits))
     endpoints = [(BACKEND, PORTS['http'])]
     server = ProxyServer(BackendPool(lambda service, port: endpoints, from_host), random.Random())
@@ -122,8 +130,23 @@ def listens(address: str) -> bool:
         return probe.connect_ex((address, PORTS['http'])) == 0
 
 
-def request(scheme: str, address: str) -> list[str]:
-    return [*(f'-H{header}' for header in HEADERS), f'{scheme}://{address}:{PORTS[scheme]}/shop/items/42?view=full']
+@contextlib.contextmanager
+def proxies(folder: Path) -> Iterator[tuple[int, int, int]]:
+    """Run our proxy, nginx and their backend, and yield the three pids. The proxies get a core to themselves."""
+    raise_open_files()
+    (folder / 'pair.pem').write_bytes(b''.join(certificates.self_signed(HOST, [HOST])))
+    (folder / 'large').write_bytes(bytes(LARGE_BYTES))
+    with contextlib.ExitStack() as stack:
+        stack.callback(os.sched_setaffinity, 0, CORES)
+        os.sched_setaffinity(0, PROXY_CORE)  # children inherit it
+        ours = stack.enter_context(process(partial(proxy, OURS)))
+        theirs = stack.enter_context(nginx(folder, NGINX, PROXY_CONFIG))
+        os.sched_setaffinity(0, OTHER_CORES)
+        yield ours, theirs, stack.enter_context(nginx(folder, BACKEND, BACKEND_CONFIG))
+
+
+def request(scheme: str, address: str, path: str = PATH) -> list[str]:
+    return [*(f'-H{header}' for header in HEADERS), f'{scheme}://{address}:{PORTS[scheme]}{path}']
 
 
 def wrk(script: Path, seconds: int, connections: int, address: str, mark: Mark) -> dict[str, float]:
@@ -200,20 +223,14 @@ def run(settings: Settings) -> None:
     if not all(map(shutil.which, ('nginx', 'wrk', 'h2load'))):
         print('bench: ingress needs nginx, wrk and h2load', file=sys.stderr)
         return
-    raise_open_files()
     with contextlib.ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         seconds = max(1, round(settings.seconds))
-        (folder / 'pair.pem').write_bytes(b''.join(certificates.self_signed(HOST, [HOST])))
         script = folder / 'report.lua'
         script.write_text(REPORT)
         for name, text in SCRIPTS.items():
             script.with_stem(name).write_text(f'{text}; {REPORT}')
-        os.sched_setaffinity(0, PROXY_CORE)  # children inherit it
-        ours = stack.enter_context(process(partial(proxy, OURS)))
-        theirs = stack.enter_context(nginx(folder, NGINX, PROXY_CONFIG))
-        os.sched_setaffinity(0, OTHER_CORES)
-        backend = stack.enter_context(nginx(folder, BACKEND, BACKEND_CONFIG))
+        ours, theirs, backend = stack.enter_context(proxies(folder))
         loads = dict(cases(settings, script, seconds))
         settings.plan(len(loads), 2 * seconds + 1)
         for case, load in loads.items():

@@ -10,6 +10,7 @@ from bench.tables import Record
 NAME = 'breadth'
 ALL = 'all'
 MEAN_TARGETS = {'store': 1.0, ALL: 0.4}
+FACTOR = 10
 SMALLER = 'a tenth of the size'
 """The peer of work that no other program does: ten times its cost on a tenth of the input. No mean counts it."""
 

@@ -25,9 +25,11 @@ GROUPS: dict[str, float] = {
     'api': 50,
     'controllers': 30,
     'dns': 8,
+    'ingress': 5,
     'kctl': 15,
     'node': 30,
-    'own': 12,
+    'own': 16,
+    'python': 15,
     'store': 70,
 }
 """The groups, each with about the seconds that one round of it takes."""
@@ -57,9 +59,13 @@ def measure(group: str, row: Row, rounds: int) -> None:
 
 def _run_group(group: str, patterns: Sequence[str], settings: Settings) -> None:
     """Raises NoPeer and CannotRun."""
+    try:
+        module = importlib.import_module(f'{__name__}.{group}')
+    except ModuleNotFoundError as error:
+        raise NoPeer(f'it needs the Python package {error.name}') from error
     names = []
     is_measured = False
-    with contextlib.closing(importlib.import_module(f'{__name__}.{group}').rows(settings)) as rows:
+    with contextlib.closing(module.rows(settings)) as rows:
         for row in rows:
             names.append(row.name)
             if any(fnmatchcase(singular(row.name), pattern) for pattern in patterns):

@@ -89,16 +89,8 @@ def _changes(pair: Pair, containers: int, count: int) -> Iterator[Row]:
         yield pair.row(f'{way}, {containers} containers', _each(count, send))
 
 
-def _stock(site: Site, namespace: str, count: int) -> str:
-    """Create pods, and return their collection."""
-    path = f'/api/v1/namespaces/{site.namespace(namespace)}/pods'
-    for n in range(count):
-        site.post(path, objects.pod(n) | {'metadata': {'name': f'shop-{n}', 'labels': {'shard': str(n % 10)}}})
-    return path
-
-
 def _lists(pair: Pair, pods: int, times: int) -> Iterator[Row]:
-    [path] = {_stock(site, f'stock-{pods}', pods) for site in pair}
+    [path] = {site.stock(f'stock-{pods}', pods) for site in pair}
 
     def in_pages(site: Site, _: int) -> None:
         query = {'limit': pods // 5, 'continue': ''}
@@ -167,7 +159,7 @@ def _small_requests(pair: Pair) -> Iterator[Row]:
         site.read('/version', 'gitVersion')
 
     def first_list(site: Site) -> Callable[[], object]:
-        return partial(site.read, _stock(site, '', 100), 'shop-99', PROTOBUF)
+        return partial(site.read, site.stock('', 100), 'shop-99', PROTOBUF)
 
     yield pair.row('access reviews', _each(150, review_access))
     yield pair.row('issue and review tokens', _each(50, review_token))

@@ -46,6 +46,17 @@ class Site:
         wait_for('a ServiceAccount', lambda: self.plane.has(f'/api/v1/namespaces/{name}/serviceaccounts/default'))
         return name
 
+    def stock(self, namespace: str, count: int) -> str:
+        """Create a namespace with pods, and return their collection."""
+        path = f'/api/v1/namespaces/{self.namespace(namespace)}/pods'
+        for n in range(count):
+            self.post(path, objects.pod(n) | {'metadata': {'name': f'shop-{n}', 'labels': {'shard': str(n % 10)}}})
+        return path
+
+    def note_writes(self) -> None:
+        """Note that another client may have written, so that the work it causes is awaited."""
+        self._has_written = True
+
     def post(self, path: str, body: Obj) -> Any:
         self._has_written = True
         return self.plane.ask('POST', path, body)

@@ -5,7 +5,7 @@ Sending only queues, so a program that echoes its input cannot block both ends.
 
 import base64
 import hashlib
-import os
+import secrets
 import select
 import socket
 import ssl
@@ -52,7 +52,7 @@ class _Wire:
 class WebSocket:
     def __init__(self, http: Http, path: str, params: Mapping[str, Any], protocols: Sequence[str]) -> None:
         """Connect. Raises ApiError for a refusal, and as `Http` does."""
-        key = base64.b64encode(os.urandom(16)).decode()
+        key = base64.b64encode(secrets.token_bytes(16)).decode()
         asked = {'Sec-WebSocket-Version': '13', 'Sec-WebSocket-Key': key, 'Sec-WebSocket-Protocol': ','.join(protocols)}
         sock, answered = http.upgrade(path, params, 'websocket', asked)
         accept = base64.b64encode(hashlib.sha1(f'{key}{_ACCEPT_SUFFIX}'.encode(), usedforsecurity=False).digest())
@@ -63,10 +63,10 @@ class WebSocket:
         self.is_open = True
         """Whether more messages can arrive."""
         self._stream: Any = sock
-        if isinstance(self._stream, socket.socket):
+        if hasattr(sock, 'socket'):  # TLS within the TLS of a proxy, whose connection this is
+            self._stream.socket = self._wire = _Wire(sock.socket)
+        else:
             self._stream = self._wire = _Wire(sock)
-        else:  # TLS within the TLS of a proxy
-            self._stream.socket = self._wire = _Wire(self._stream.socket)
         self._received = bytearray()
         self._fragments: list[frames.Frame] = []
         self._is_drained = False
@@ -110,7 +110,7 @@ class WebSocket:
 
     def _send(self, opcode: int, payload: bytes) -> None:
         if self.is_open:
-            self._stream.sendall(frames.from_client(opcode, payload, os.urandom(frames.KEY_BYTES)))
+            self._stream.sendall(frames.from_client(opcode, payload, secrets.token_bytes(frames.KEY_BYTES)))
             self._wire.flush()
 
     def _read(self) -> None:
