@@ -25,11 +25,11 @@ GROUPS: dict[str, float] = {
     'api': 50,
     'controllers': 30,
     'dns': 8,
-    'ingress': 5,
+    'ingress': 3,
     'kctl': 15,
     'node': 30,
     'own': 16,
-    'python': 15,
+    'python': 12,
     'store': 70,
 }
 """The groups, each with about the seconds that one round of it takes."""

@@ -38,7 +38,7 @@ def _load(
 
 
 def _many_routes() -> Iterator[Row]:
-    """Ten times the requests to a table with ten times the paths."""
+    """Ten times the requests to a table with ten times the paths. Equal costs of a request give the ratio 1."""
     with (
         process(partial(ingress.proxy, ingress.SEVERAL, routes=ROUTES)) as larger,
         process(partial(ingress.proxy, ingress.SPARE, routes=ROUTES // FACTOR)) as smaller,
@@ -48,7 +48,6 @@ def _many_routes() -> Iterator[Row]:
             partial(_load, larger, ingress.SEVERAL, REQUESTS),
             lambda: FACTOR * _load(smaller, ingress.SPARE, REQUESTS // FACTOR),
             SMALLER,
-            1,
         )
 
 

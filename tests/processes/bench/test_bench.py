@@ -72,7 +72,15 @@ def test_the_benchmark_of_the_control_plane_counts_the_writes_of_each_operation(
 @pytest.mark.repetition
 def test_the_benchmark_of_breadth_compares_two_sizes_of_what_has_no_peer():
     times = [figure for figure in bench('breadth', '--case=own') if figure['metric'] == 'cpu_ms']
-    assert 'own: back up 10 pods' in {figure['case'] for figure in times if figure['ratio']}
+    cases = {figure['case'] for figure in times if figure['ratio']}
+    assert {'own: back up 10 pods', 'own: dashboard, the table of 10 pods', 'own: change one of 10 Ingresses'} <= cases
+
+
+@pytest.mark.repetition
+@pytest.mark.needs('nginx', 'h2load')
+def test_the_benchmark_of_breadth_compares_the_ingress_with_nginx():
+    cases = {figure['case'] for figure in bench('breadth', '--case=ingress') if figure.get('ratio')}
+    assert {'ingress: TLS, new connections', 'ingress: requests to 100 hosts with 500 paths each'} <= cases
 
 
 @pytest.mark.repetition

@@ -48,6 +48,14 @@ def test_the_worst_row_is_first_and_a_group_without_its_peer_is_named(measured, 
     assert 'the group absent is left out: it needs a peer' in capsys.readouterr().err
 
 
+def test_a_group_whose_package_is_missing_is_left_out(measured, monkeypatch, capsys):
+    monkeypatch.setitem(breadth.GROUPS, 'python', 1)
+    monkeypatch.delitem(sys.modules, 'bench.breadth.python', raising=False)
+    monkeypatch.setitem(sys.modules, 'kubernetes', None)
+    assert measured('python') == []
+    assert 'the group python is left out: it needs the Python package kubernetes' in capsys.readouterr().err
+
+
 def test_the_page_shows_the_mean_and_the_lost_rows_of_those_that_have_a_peer(measured):
     about = {'version': '1', 'date': 'today', 'processor': 'Z80', 'busy_percent': 0}
     text = page.written('<!-- bench breadth -->\n<!-- end -->', {'breadth': page.Measurement(about, measured())})
