@@ -5,7 +5,6 @@ Sending only queues, so a program that echoes its input cannot block both ends.
 
 import base64
 import hashlib
-import secrets
 import select
 import socket
 import ssl
@@ -14,6 +13,7 @@ from typing import Any
 
 from kclient.blocking.errors import Unreachable
 from kclient.blocking.http import Http
+from kcore.env import Env
 from kcore.network import websocket_frames as frames
 
 TURN_BYTES = 262_144
@@ -52,7 +52,8 @@ class _Wire:
 class WebSocket:
     def __init__(self, http: Http, path: str, params: Mapping[str, Any], protocols: Sequence[str]) -> None:
         """Connect. Raises ApiError for a refusal, and as `Http` does."""
-        key = base64.b64encode(secrets.token_bytes(16)).decode()
+        self._rng = Env.real().rng
+        key = base64.b64encode(self._rng.randbytes(16)).decode()
         asked = {'Sec-WebSocket-Version': '13', 'Sec-WebSocket-Key': key, 'Sec-WebSocket-Protocol': ','.join(protocols)}
         sock, answered = http.upgrade(path, params, 'websocket', asked)
         accept = base64.b64encode(hashlib.sha1(f'{key}{_ACCEPT_SUFFIX}'.encode(), usedforsecurity=False).digest())
@@ -63,8 +64,8 @@ class WebSocket:
         self.is_open = True
         """Whether more messages can arrive."""
         self._stream: Any = sock
-        if hasattr(sock, 'socket'):  # TLS within the TLS of a proxy, whose connection this is
-            self._stream.socket = self._wire = _Wire(sock.socket)
+        if hasattr(self._stream, 'socket'):  # TLS within the TLS of a proxy, whose connection this is
+            self._stream.socket = self._wire = _Wire(self._stream.socket)
         else:
             self._stream = self._wire = _Wire(sock)
         self._received = bytearray()
@@ -110,7 +111,7 @@ class WebSocket:
 
     def _send(self, opcode: int, payload: bytes) -> None:
         if self.is_open:
-            self._stream.sendall(frames.from_client(opcode, payload, secrets.token_bytes(frames.KEY_BYTES)))
+            self._stream.sendall(frames.from_client(opcode, payload, self._rng.randbytes(frames.KEY_BYTES)))
             self._wire.flush()
 
     def _read(self) -> None:
