@@ -26,6 +26,9 @@ NEVER = {'restartPolicy': 'Never'}
 ON_FAILURE = {'restartPolicy': 'OnFailure'}
 HOOK = {'lifecycle': {'postStart': {'exec': {}}}}
 RESTART_ON_42 = {'restartPolicyRules': [{'action': 'Restart', 'exitCodes': {'operator': 'In', 'values': [42]}}]}
+RESTART_ALL_ON_42 = {
+    'restartPolicyRules': [RESTART_ON_42['restartPolicyRules'][0] | {'action': 'RestartAllContainers'}]
+}
 SMALL = {'limits': {'memory': '64Mi'}}
 LARGE = {'resources': {'limits': {'memory': '96Mi'}}}
 
@@ -172,6 +175,10 @@ CHANGED = 'Container a definition changed, will be restarted'
 @rules('names runs given stops', {
     'a healthy container runs on': ('a', {'a': RUNS}, {}, []),
     'a failed probe stops it for a restart': ('a', {'a': RUNS}, failing('a') | ON_FAILURE, [('probe', 7, True)]),
+    'its rules have no say in that':
+        ('a', {'a': RUNS}, failing('a') | {'a': ON_FAILURE | RESTART_ON_42}, [('probe', 7, True)]),
+    'but its exit may still restart all containers':
+        ('a', {'a': RUNS}, failing('a') | {'a': ON_FAILURE | RESTART_ALL_ON_42}, [('probe', 7, False)]),
     'the liveness probe may have its own grace period':
         ('a', {'a': RUNS}, failing('a') | {'a': PROBES}, [('probe', 2, True)]),
     'so may the startup probe': ('a', {'a': RUNS}, failing('a', started=False) | {'a': PROBES}, [('probe', 3, True)]),
