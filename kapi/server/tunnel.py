@@ -15,6 +15,7 @@ from kcore.env.net import Network
 from kcore.ip import join_address
 from kcore.network import switching
 from kcore.network.served_request import HttpRequest
+from kcore.network.websocket_frames import sizes_of
 
 ANSWER_TIMEOUT_S = 30.0
 """How long the other server may take to accept the upgrade, and again to send the text of a refusal."""
@@ -97,11 +98,11 @@ class Frames:
             if not self._left:
                 self._head += data[at : at + 1]
                 at += 1
-                size = _payload_size(self._head)
-                if size is None:
+                sizes = sizes_of(self._head)
+                if sizes is None:
                     continue
                 self._head = b''
-                self._left = size
+                _, self._left = sizes
             step = min(self._left, len(data) - at)
             at = at + step
             self._left = self._left - step
@@ -110,17 +111,3 @@ class Frames:
                 start = at
         if start < len(data):
             yield data[start:]
-
-
-def _payload_size(head: bytes) -> int | None:
-    """The payload size in a WebSocket frame's head; None while the head is incomplete.
-
-    A server's frames have no mask.
-    """
-    if len(head) < 2:
-        return None
-    size = head[1] & 0x7F
-    extra = {126: 2, 127: 8}.get(size, 0)
-    if len(head) < 2 + extra:
-        return None
-    return int.from_bytes(head[2:]) if extra else size

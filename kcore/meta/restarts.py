@@ -1,6 +1,10 @@
-"""Whether a container is restarted: by its rules, its own policy, or its pod's. Source: pkg/api/v1/pod/util.go."""
+"""Whether a container is restarted: by its rules, its own policy, or its pod's. And how often that has happened.
 
-from kcore.meta.objects import Obj
+Source: pkg/api/v1/pod/util.go.
+"""
+
+from kcore.meta.objects import Obj, spec_of, status_of
+from kcore.meta.podresources import long_running
 
 RESTART_ALL = 'RestartAllContainers'
 
@@ -31,3 +35,14 @@ def can_restart_all(spec: Obj) -> bool:
                 if rule.get('action') == RESTART_ALL:
                     return True
     return False
+
+
+def sidecar_statuses(pod: Obj) -> list[Obj]:
+    names = {c.get('name') for c in long_running(spec_of(pod))}
+    return [s for s in status_of(pod).get('initContainerStatuses') or () if s.get('name') in names]
+
+
+def most_restarts(pod: Obj) -> list[int]:
+    """The most restarts of a main container, and of a sidecar."""
+    kinds = status_of(pod).get('containerStatuses') or (), sidecar_statuses(pod)
+    return [max((int(status.get('restartCount') or 0) for status in statuses), default=0) for statuses in kinds]

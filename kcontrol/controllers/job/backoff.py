@@ -6,8 +6,8 @@ Source: pkg/controller/job/backoff_utils.go.
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 
-from kcore.meta.objects import Obj, deleting, get_condition, spec_of, status_of
-from kcore.meta.podresources import long_running
+from kcore.meta.objects import Obj, deleting, get_condition, status_of
+from kcore.meta.restarts import sidecar_statuses
 from kcore.meta.times import parse_time
 
 BASE_S = 10.0
@@ -31,11 +31,6 @@ def backoff_left_s(pods: Sequence[Obj], now: datetime, lost: Iterable[datetime] 
 
 def last_success(pods: Iterable[Obj]) -> datetime | None:
     return max((ended_at(p) for p in pods if status_of(p).get('phase') == 'Succeeded'), default=None)
-
-
-def sidecar_statuses(pod: Obj) -> list[Obj]:
-    names = {c.get('name') for c in long_running(spec_of(pod))}
-    return [s for s in status_of(pod).get('initContainerStatuses') or () if s.get('name') in names]
 
 
 def _exit_times(statuses: Iterable[Obj]) -> list[str]:

@@ -12,7 +12,7 @@ from datetime import datetime
 from itertools import islice
 from typing import Any
 
-from kcontrol.controllers.job.backoff import backoff_left_s, sidecar_statuses
+from kcontrol.controllers.job.backoff import backoff_left_s
 from kcontrol.controllers.job.indexes import index_of, parse, show
 from kcontrol.controllers.job.perindex import (
     failed_indexes,
@@ -35,6 +35,7 @@ from kcore.meta.objects import (
     status_of,
     uid_of,
 )
+from kcore.meta.restarts import most_restarts
 from kcore.meta.times import format_time, parse_time
 
 FINALIZER = 'batch.kubernetes.io/job-tracking'
@@ -383,9 +384,7 @@ def _least_advanced_first(pods: Iterable[Obj]) -> list[Obj]:
 
     def history(pod: Obj) -> tuple[str, list[int], str]:
         ready = get_condition(pod, 'Ready') if is_pod_ready(pod) else None
-        kinds = status_of(pod).get('containerStatuses') or (), sidecar_statuses(pod)
-        restarts = [max((int(s.get('restartCount') or 0) for s in statuses), default=0) for statuses in kinds]
-        return (ready or {}).get('lastTransitionTime') or '', restarts, _created(pod)
+        return (ready or {}).get('lastTransitionTime') or '', most_restarts(pod), _created(pod)
 
     def stage(pod: Obj) -> tuple[bool, int, bool]:
         phase = PHASE_RANKS.get(str(status_of(pod).get('phase')), 0)

@@ -25,7 +25,7 @@ from kcore.meta.objects import (
     spec_of,
     status_of,
 )
-from kcore.meta.podresources import long_running
+from kcore.meta.restarts import most_restarts
 from kcore.meta.times import format_time, parse_time
 
 BURST_MAX = 500
@@ -73,7 +73,7 @@ class _Victim(NamedTuple):
     pod: Obj
     rank: tuple[float, ...]
     ready_since: datetime | None
-    restarts: tuple[int, int]
+    restarts: list[int]
     created: datetime | None
 
 
@@ -81,7 +81,7 @@ def rank_victims(pods: Sequence[Obj], siblings: Iterable[Obj], now: datetime) ->
     """Sort pods in the order in which a scale-down deletes them."""
     on_node = Counter(_node(p) for p in siblings if is_active(p) and _node(p))
     victims = [
-        _Victim(p, _rank(p, on_node), _ready_since(p) if is_pod_ready(p) else None, _restarts(p), _created(p))
+        _Victim(p, _rank(p, on_node), _ready_since(p) if is_pod_ready(p) else None, most_restarts(p), _created(p))
         for p in pods
     ]
     return [victim.pod for victim in sorted(victims, key=cmp_to_key(partial(_compare, now=now)))]
@@ -147,18 +147,6 @@ def deletion_cost(pod: Obj) -> int:
     except ValueError:
         return 0
     return cost if -(2**31) <= cost < 2**31 else 0
-
-
-def _restarts(pod: Obj) -> tuple[int, int]:
-    """The most restarts of a main container, and of a sidecar."""
-    status = status_of(pod)
-    names = {c.get('name') for c in long_running(spec_of(pod))}
-    sidecars = (s for s in status.get('initContainerStatuses') or () if s.get('name') in names)
-    return _most_restarts(status.get('containerStatuses') or ()), _most_restarts(sidecars)
-
-
-def _most_restarts(statuses: Iterable[Obj]) -> int:
-    return max((int(status.get('restartCount') or 0) for status in statuses), default=0)
 
 
 def _created(pod: Obj) -> datetime | None:
