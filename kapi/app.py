@@ -25,6 +25,7 @@ from kapi.storage.base import Storage, StorageError, StorageUnavailable
 from kapi.storage.encryption import KEYS_LOOK_S, EncryptedStorage, with_encryption
 from kapi.storage.urls import open_storage
 from kcore import tasks
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.features.choice import ReleaseChoice, RequestedChoice, load
 from kcore.features.gates import Gates
@@ -62,7 +63,7 @@ async def run(config: ApiConfig, env: Env, ready: Ready) -> None:
     try:
         driver = open_storage(config.storage, env)
     except ValueError as e:
-        raise tasks.BadSetting(f'--storage: {e}') from None
+        raise BadSetting(f'--storage: {e}') from None
     storage = with_encryption(driver, config.encryption_key_file, env, skips=config.skip_unreadable_secrets)
     server = _build(config, env, storage, _expected(config, env))  # while the store elects its leader
     try:
@@ -116,7 +117,7 @@ def _load_schemas(gates: Gates) -> None:
         builtin_definitions(gates)
     except (OSError, EOFError, ValueError, zlib.error) as e:
         why = f'cannot read the schemas of Kubernetes {gates.release}; reinstall Kubeling: {e}'
-        raise tasks.BadSetting(why) from e
+        raise BadSetting(why) from e
 
 
 async def _patiently[T](step: Callable[[], Awaitable[T]]) -> T:
@@ -128,7 +129,7 @@ async def _patiently[T](step: Callable[[], Awaitable[T]]) -> T:
             log.info('storage was not reached yet', err=str(e))
             await asyncio.sleep(STORAGE_RETRY_S)
         except StorageError as e:
-            raise tasks.BadSetting(str(e)) from e
+            raise BadSetting(str(e)) from e
 
 
 async def _bootstrap(server: ApiServer) -> None:

@@ -8,8 +8,8 @@ from typing import Any, NoReturn
 import structlog
 
 from kcore import gostruct, goyaml, routine, yamlplace
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
-from kcore.tasks import BadSetting
 
 log = structlog.get_logger('kapi.configfile')
 POLL_S = 1.0

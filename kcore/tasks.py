@@ -23,7 +23,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, NoReturn
 
 from kcore.backoff import Backoff
-from kcore.bad_setting import BadSetting as BadSetting  # noqa: PLC0414 — components import it from here
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.loggers import LibraryLogger
 

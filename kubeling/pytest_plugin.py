@@ -62,9 +62,9 @@ def moment(text: str) -> datetime:
 
 def releases(text: str) -> tuple[str, ...]:
     """Parse a list of releases of Kubernetes."""
+    from kcore.bad_setting import BadSetting  # noqa: PLC0415
     from kcore.features.gates import gates_of  # noqa: PLC0415
     from kcore.features.table import RELEASES  # noqa: PLC0415
-    from kcore.tasks import BadSetting  # noqa: PLC0415
 
     try:
         named = RELEASES.values() if text == 'all' else text.split(',')

@@ -13,8 +13,8 @@ from kapi.admission.manifests import FLAG, KINDS
 from kapi.admission.podsecurity.settings import PodSecuritySettings, read_settings
 from kapi.configfile import parse_strictly, warn_of_ignored
 from kcore import gostruct
+from kcore.bad_setting import BadSetting
 from kcore.env import Disk
-from kcore.tasks import BadSetting
 
 _API_VERSIONS = ('apiserver.config.k8s.io/v1', 'apiserver.k8s.io/v1alpha1')
 

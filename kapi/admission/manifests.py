@@ -15,10 +15,10 @@ import structlog
 from kapi.admission.matching import CONFIGURATION_GROUP, STATIC_SUFFIX
 from kapi.errors import ApiError
 from kcore import goyaml, presence, yamlplace
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj, get_path, name_of, spec_of
-from kcore.tasks import BadSetting
 
 log = structlog.get_logger('kapi.admission')
 FLAG = '--admission-control-config-file'

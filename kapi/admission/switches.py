@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from kapi.admission.chain import Plugin
+from kcore.bad_setting import BadSetting
 from kcore.contracts.programs import MachinePrograms
 from kcore.features import ungated
 from kcore.features.gates import Gates
-from kcore.tasks import BadSetting
 
 OFF = frozenset({'AlwaysPullImages', 'DenyServiceExternalIPs', 'OwnerReferencesPermissionEnforcement'})
 """Plugins that run only if --enable-admission-plugins names them, as upstream."""

@@ -17,12 +17,12 @@ from kapi.authn.user import User
 from kapi.configfile import parse_strictly
 from kapi.requestinfo import RequestInfo
 from kcore import gostruct
+from kcore.bad_setting import BadSetting
 from kcore.env import AppendFile, Env
 from kcore.features import ungated
 from kcore.features.gates import DEFAULT, Gates
 from kcore.meta import names
 from kcore.meta.times import format_micro
-from kcore.tasks import BadSetting
 
 LEVELS = frozenset({'None', 'Metadata', 'Request', 'RequestResponse'})
 STAGES = frozenset({'RequestReceived', 'ResponseStarted', 'ResponseComplete', 'Panic'})

@@ -19,6 +19,7 @@ from kapi.authn.x509 import Certificates
 from kapi.config import ApiConfig
 from kapi.configfile import ConfigFile
 from kapi.storage.cache import Cache
+from kcore.bad_setting import BadSetting
 from kcore.contracts.pace import KUBERNETES_PACE, REVOKED_TOKEN
 from kcore.env import Env
 from kcore.features import ungated
@@ -26,7 +27,6 @@ from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 from kcore.network import pem
 from kcore.network.proxy_choice import ProxyChoice
-from kcore.tasks import BadSetting
 
 log = structlog.get_logger('kapi.authn')
 PROBE_PATHS = ('/healthz', '/livez', '/readyz', '/version', '/version/')

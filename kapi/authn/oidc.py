@@ -18,11 +18,11 @@ from kapi.authn.remote import Credentials, RemoteClient, RemoteError
 from kapi.authn.user import User, authenticated
 from kapi.authn.validation import url_complaints
 from kapi.config import OIDC_ALGORITHMS, ApiConfig
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, Gates
 from kcore.network.proxy_choice import ProxyChoice
 from kcore.network.trust import foreign_client
-from kcore.tasks import BadSetting
 
 CLAIM_ISSUERS_MAX = 16
 """The most issuers of distributed claims whose keys are cached."""

@@ -21,6 +21,7 @@ from kapi.configfile import parse_leniently
 from kapi.waits import waiting_for
 from kcore import gostruct
 from kcore.backoff import Backoff
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kcore.meta.times import format_duration
@@ -28,7 +29,6 @@ from kcore.network.calls import RETRIES_MAX, SUCCESS_CODES, Client, NoReply, Rep
 from kcore.network.proxies import PROXY_PORTS
 from kcore.network.proxy_choice import ProxyChoice
 from kcore.network.trust import foreign_client
-from kcore.tasks import BadSetting
 
 log = structlog.get_logger('kapi.authn')
 TIMEOUT_S = 30.0

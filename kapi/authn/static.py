@@ -18,10 +18,10 @@ import structlog
 from kapi.authn.user import AUTHENTICATED, User, authenticated
 from kapi.configfile import warn_of_ignored
 from kapi.storage.cache import Cache
+from kcore.bad_setting import BadSetting
 from kcore.contracts.jointoken import TOKEN_PATTERN
 from kcore.env import Env
 from kcore.meta.times import parse_time
-from kcore.tasks import BadSetting
 
 log = structlog.get_logger('kapi.authn')
 

@@ -19,11 +19,11 @@ from kapi.authz.webhook import WebhookAuthorizer
 from kapi.config import ApiConfig
 from kapi.configfile import ConfigFile
 from kapi.storage.cache import Cache
+from kcore.bad_setting import BadSetting
 from kcore.contracts.pace import KUBERNETES_PACE
 from kcore.env import Env
 from kcore.features.gates import Gates
 from kcore.network.proxy_choice import ProxyChoice
-from kcore.tasks import BadSetting
 
 RETIRED_S = 300.0
 """How long the webhook clients of a replaced configuration stay open at least, for the requests that still use them."""

@@ -9,10 +9,10 @@ from kapi import kinds
 from kapi.kinds.admissionregistration import mutatingadmissionpolicy, mutatingadmissionpolicybinding
 from kapi.leniency import Leniency, LenientCase
 from kapi.registry.kind import Kind
+from kcore.bad_setting import BadSetting
 from kcore.features.choice import ReleaseChoice
 from kcore.features.gates import Gates, truth_of
 from kcore.meta.gvk import Resource
-from kcore.tasks import BadSetting
 
 BUILT_IN = (*kinds.KINDS, *kinds.GOVERNING, *kinds.VIRTUAL)
 OPTIONAL_GROUPS = (

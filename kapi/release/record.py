@@ -14,12 +14,12 @@ from kapi.registry.catalog import key_prefix
 from kapi.release.apis import served_kinds
 from kapi.storage.base import KeyExists, KeyMissing, Storage, Versioned
 from kapi.storage.cache import REGISTRY, RELEASE_PREFIX
+from kcore.bad_setting import BadSetting
 from kcore.env import Disk
 from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, load, parse, request_file
 from kcore.features.gates import minor_of
 from kcore.meta.objects import Obj
 from kcore.statefile import write_state
-from kcore.tasks import BadSetting
 
 KEY = f'{RELEASE_PREFIX}choice'
 _UNCONVERTED = 'unconverted'

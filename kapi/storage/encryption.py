@@ -25,9 +25,9 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from kapi.storage.base import Batch, Change, KeyMissing, Page, Storage, StorageError, Versioned
 from kapi.storage.converting import ConvertingStorage
 from kapi.storage.scans import map_page_items
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.env.disk import read_text
-from kcore.tasks import BadSetting
 
 log = structlog.get_logger('kapi.encryption')
 ENCRYPTED_PREFIXES = ('/registry/secrets/',)

@@ -5,11 +5,11 @@ from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Any
 
+from kcore.bad_setting import BadSetting
 from kcore.env import Disk
 from kcore.features.gates import DEFAULT, Gates, gates_of, minor_of, refuse_removed
 from kcore.features.table import OLDEST_RELEASE
 from kcore.statefile import read_state
-from kcore.tasks import BadSetting
 
 RELEASE_PATH = '/kubeling/release'
 """The URL path at which GET returns an API server's `ReleaseChoice`, and PUT takes a `RequestedChoice`."""

@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 from weakref import WeakValueDictionary
 
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.loggers import LibraryLogger
-from kcore.tasks import BadSetting
 
 ClientTls = Callable[[], ssl.SSLContext] | None
 """Returns the TLS context for each new connection, or None for clear text."""

@@ -3,9 +3,9 @@
 import textwrap
 from collections.abc import Iterable, Iterator
 
+from kcore.bad_setting import BadSetting
 from kcore.features.gates import gates_of
 from kcore.features.table import GATES, RELEASES, UNGATED_CHANGES, Gate
-from kcore.tasks import BadSetting
 
 
 def state(name: str, minor: int) -> str:

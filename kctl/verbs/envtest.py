@@ -7,9 +7,9 @@ from pathlib import Path
 import click
 
 from kclient.blocking.errors import CommandError
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, minor_of
-from kcore.tasks import BadSetting
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import DIRECTORY
 from kctl.verbs.lib.session import Verb, say, warn

@@ -15,10 +15,10 @@ import click
 
 from kclient.blocking.errors import CommandError
 from kcore import __version__, code_copy, goyaml, imports
+from kcore.bad_setting import BadSetting
 from kcore.contracts.gaps import REFUSED_VARIABLE, Gap, outer_collection, refused_outside
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
-from kcore.tasks import BadSetting
 from kctl.verbs import image_nodes
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import DIRECTORY, one_line_errors, require_outside

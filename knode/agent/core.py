@@ -20,6 +20,7 @@ from kclient.api import Client
 from kclient.catchup import answer_questions
 from kclient.events import EventRecorder, EventType, Pace
 from kclient.informer import Informer
+from kcore.bad_setting import BadSetting
 from kcore.contracts import catchup
 from kcore.contracts.capabilities import CAPABILITIES_ANNOTATION
 from kcore.contracts.gap_recorder import GapRecorder
@@ -27,7 +28,7 @@ from kcore.contracts.localvolumes import SIMULATED_STORE, STORE_KEY
 from kcore.contracts.pace import KUBERNETES_PACE
 from kcore.env import Env
 from kcore.meta.gvk import PODS
-from kcore.tasks import BadSetting, first, start, start_detached, start_essential, start_restarting, stop
+from kcore.tasks import first, start, start_detached, start_essential, start_restarting, stop
 from knode.agent.platform import Platform
 from knode.agent.shutdown import phases_of, shut_down
 from knode.images.collector import GcPolicy, ImageCollector

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import structlog
 
-from kcore.tasks import BadSetting
+from kcore.bad_setting import BadSetting
 from knode.network.proxy.listeners import Listeners
 
 log = structlog.get_logger('knode.handover')

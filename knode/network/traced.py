@@ -9,10 +9,10 @@ from typing import Any
 
 import structlog
 
+from kcore.bad_setting import BadSetting
 from kcore.contracts.private import PrivateRanges, PublishedPort
 from kcore.env.net import connect_or_close
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, ip_address, ip_range, join_address
-from kcore.tasks import BadSetting
 from knode.network.netns.dnat import BACKENDS_MAX
 from knode.network.netns.networks import BACKLOG, PodNetworks
 from knode.network.netns.router import GATEWAY

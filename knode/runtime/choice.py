@@ -10,7 +10,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Literal, NamedTuple
 
-from kcore.tasks import BadSetting
+from kcore.bad_setting import BadSetting
 from knode.node.linux import userns
 from knode.runtime import requests
 from knode.runtime.driver import ContainerSpec, ImageRoot, Mount, SandboxSpec

@@ -16,12 +16,13 @@ import kstore.etcdapi.dispatch
 import kstore.etcdapi.frontend
 import kstore.etcdapi.services  # noqa: F401
 from kcore import gitignore, process
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.etcd import ETCD_VERSION
 from kcore.ip import split_address
 from kcore.network.tls import ClientTls
 from kcore.settings import explain
-from kcore.tasks import BadSetting, start
+from kcore.tasks import start
 from kstore import __version__, datadir, server
 from kstore.config import StoreConfig
 from kstore.errors import BadRequest, Corrupt, StoreError

@@ -10,11 +10,11 @@ Upstream's programs take flags. Their choice is a part of the settings: see `kub
 from dataclasses import asdict
 from functools import partial
 
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, load, request_file
 from kcore.features.gates import parse_setting
 from kcore.statefile import write_state
-from kcore.tasks import BadSetting
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 

@@ -10,7 +10,7 @@ from types import FrameType, TracebackType
 
 from kclient.blocking.errors import CommandError, UnsupportedUsage
 from kclient.errors import ApiError
-from kcore.tasks import BadSetting
+from kcore.bad_setting import BadSetting
 
 _PLUMBING = (
     'kubeling.testing.', 'kubeling.guard.', 'kubeling.pytest_guard.', 'kubeling.pytest_plugin.', 'kclient.', 'kcore.',

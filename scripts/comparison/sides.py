@@ -10,8 +10,8 @@ import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from kcore.bad_setting import BadSetting
 from kcore.features.gates import Gates, gates_of
-from kcore.tasks import BadSetting
 from kubeling.cluster.settings.model import API_PROCESSES_MAX
 from kubeling.cluster.upstream.commands import ISSUER
 from kubeling.cluster.upstream.programs import version_of

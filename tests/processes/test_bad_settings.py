@@ -20,8 +20,8 @@ from kapi.config import ApiConfig
 from kclient.blocking.http import Http
 from kcontrol.scheduler.config.file import read_policy
 from kcore import process
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
-from kcore.tasks import BadSetting
 from kctl.main import cli, main
 from knode.node.devices import declared
 from knode.node.linux import userns

@@ -6,8 +6,8 @@ import pytest
 
 from kapi.audit.audit import Policy
 from kcontrol.scheduler.config.file import read_policy
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
-from kcore.tasks import BadSetting
 from knode.node.devices import declared
 from kstore.standalone import sources
 from kubeling.cluster.compat.kind import config

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any, Literal
 
 from kapi.admission.chain import OPERATIONS, Attributes, Operation, Plugin
-from kcore.tasks import BadSetting
+from kcore.bad_setting import BadSetting
 
 Function = Callable[[Attributes], Awaitable[None]]
 _MARK = '__kubeling_admission__'

@@ -6,8 +6,8 @@ from kapi.errors import BadRequest, MethodNotAllowed, UnknownPath
 from kapi.release import apis, check, record
 from kapi.server import bodies
 from kapi.server.context import Context, Reply
+from kcore.bad_setting import BadSetting
 from kcore.features.choice import CHECK_PATH, RELEASE_PATH, RequestedChoice, parse
-from kcore.tasks import BadSetting
 
 FINDINGS_MAX = 2_000
 """The most findings that a release check lists. The rest is only counted."""

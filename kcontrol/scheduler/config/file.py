@@ -13,9 +13,9 @@ from kcontrol.scheduler.framework import Policy, Profile
 from kcontrol.scheduler.plugins import DEFAULT_POLICY, PLUGINS
 from kcontrol.scheduler.podinfo import DEFAULT_SCHEDULER
 from kcore import goyaml
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.mistakes import UNKNOWN_FIELD, Mistake, mistakes
-from kcore.tasks import BadSetting
 
 log = structlog.get_logger('kcontrol.scheduler')
 

@@ -5,11 +5,11 @@ from functools import partial
 from typing import NoReturn
 
 from kcore.backoff import Backoff
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.network import trust
 from kcore.network.calls import Client, NoReply, Reply, call
 from kcore.network.proxy_choice import ProxyChoice
-from kcore.tasks import BadSetting
 from knode.logs.store.collector import BATCH_S, LogCollector
 from knode.logs.store.store import DamagedBlock, Store
 from knode.logs.store.targets import TARGETS, Retry, Run

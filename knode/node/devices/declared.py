@@ -10,12 +10,12 @@ from typing import Annotated, Any
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, StrictBool, StrictInt, StrictStr, ValidationError
 
 from kcore import goyaml
+from kcore.bad_setting import BadSetting
 from kcore.contracts import nodemounts
 from kcore.env import Env
 from kcore.meta import names, quantity
 from kcore.meta.devices import OWN_DRIVERS
 from kcore.mistakes import describe
-from kcore.tasks import BadSetting
 
 _SHORT = re.compile(r'([^=/]*)=([^/]*)')
 

@@ -10,13 +10,13 @@ from pathlib import Path
 import structlog
 from aiohttp import web
 
+from kcore.bad_setting import BadSetting
 from kcore.contracts.registry import FOLDER
 from kcore.env import Env
 from kcore.ip import IPV6, split_address
 from kcore.network.serving import running_app
 from kcore.process import Ready
 from kcore.settings import Config, Field
-from kcore.tasks import BadSetting
 from knode.network.netns.owners import socket_of
 from kubeling.build.registry.access import LOCALHOST, Guard
 from kubeling.build.registry.api import Api

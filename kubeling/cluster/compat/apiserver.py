@@ -4,8 +4,8 @@ import re
 from typing import Any, get_origin
 
 from kapi.config import ApiConfig
+from kcore.bad_setting import BadSetting
 from kcore.meta.times import duration_ns
-from kcore.tasks import BadSetting
 from kubeling.cluster.compat import nearest
 from kubeling.cluster.compat.flags import Flags
 

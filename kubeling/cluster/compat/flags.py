@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from pydantic_core import ValidationError
 
 from kcore import goflags
+from kcore.bad_setting import BadSetting
 from kcore.settings import explain
-from kcore.tasks import BadSetting
 from kubeling.cluster.compat.nearest import Warn
 
 

@@ -6,10 +6,10 @@ Such a project was not written for Kubeling. Most of its tests pass without the 
 from collections.abc import Callable, Collection, Iterable
 from functools import partial
 
+from kcore.bad_setting import BadSetting
 from kcore.features.choice import ReleaseChoice, RequestedChoice
 from kcore.features.gates import refuse_removed
 from kcore.features.table import NEWEST, OLDEST_RELEASE
-from kcore.tasks import BadSetting
 
 Warn = Callable[[str], None]
 

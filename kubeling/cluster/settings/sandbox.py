@@ -3,8 +3,8 @@
 import functools
 from typing import cast
 
+from kcore.bad_setting import BadSetting
 from kcore.ip import IPV6
-from kcore.tasks import BadSetting
 from knode.node.linux import userns
 from knode.runtime.choice import SandboxKind, SandboxSetting, choose_for_node, choose_sandbox
 from kubeling.cluster.errors import ClusterError

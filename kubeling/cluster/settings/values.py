@@ -6,12 +6,12 @@ A parser raises ValueError with a phrase that follows the option's name. A check
 import os
 import re
 
+from kcore.bad_setting import BadSetting
 from kcore.contracts import nodemounts
 from kcore.contracts.machines import TAINT_EFFECTS, taint_of
 from kcore.contracts.private import PublishedPort
 from kcore.env import Env
 from kcore.meta import names
-from kcore.tasks import BadSetting
 from kubeling.cluster.errors import ClusterError
 
 Texts = tuple[str, ...]

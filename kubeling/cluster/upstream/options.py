@@ -4,11 +4,11 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, minor_of
 from kcore.features.table import NEWEST, OLDEST_RELEASE, RELEASES
 from kcore.folders import user_folder
-from kcore.tasks import BadSetting
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.forks import in_a_fork
 from kubeling.cluster.settings.layout import Layout

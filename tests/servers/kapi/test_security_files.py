@@ -11,7 +11,7 @@ from kapi.config import ApiConfig
 from kapi.server.service import ApiServer
 from kapi.storage.encryption import with_encryption
 from kapi.storage.urls import open_storage
-from kcore.tasks import BadSetting
+from kcore.bad_setting import BadSetting
 
 ADMISSION = 'apiVersion: apiserver.config.k8s.io/v1\nkind: AdmissionConfiguration\nplugins:\n'
 POD_SECURITY = """\

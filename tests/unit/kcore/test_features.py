@@ -2,9 +2,9 @@
 
 import pytest
 
+from kcore.bad_setting import BadSetting
 from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, parse
 from kcore.features.gates import DEFAULT, gates_of, parse_announced_gates
-from kcore.tasks import BadSetting
 from kubeling.cluster.compat import nearest
 
 

@@ -10,9 +10,9 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.meta.objects import Obj, key_of
-from kcore.tasks import BadSetting
 from knode.images.door.directories import remove_tree
 from knode.images.door.stored import Records
 from knode.localvolumes import operations, ownership

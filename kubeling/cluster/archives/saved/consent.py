@@ -15,12 +15,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kcore import imports
+from kcore.bad_setting import BadSetting
 from kcore.contracts.federation import NAMESPACE as HUB
 from kcore.contracts.localvolumes import LOCALVOLUMES, directory_of, store_of
 from kcore.contracts.programs import needs_machine
 from kcore.features.choice import ReleaseChoice
 from kcore.meta.objects import Obj, get_path, key_of, name_of, spec_of
-from kcore.tasks import BadSetting
 from knode.images.door.layers import limits
 from kubeling.cluster.archives.saved.file import SavedFile, shown
 from kubeling.cluster.archives.saved.index import NAME

@@ -21,10 +21,10 @@ from typing import BinaryIO
 
 from pydantic import ValidationError
 
+from kcore.bad_setting import BadSetting
 from kcore.features.choice import ReleaseChoice
 from kcore.features.gates import minor_of
 from kcore.mistakes import Mistake, mistakes
-from kcore.tasks import BadSetting
 from kubeling.cluster.archives.saved import parts
 from kubeling.cluster.archives.saved.index import Index
 from kubeling.cluster.archives.saved.parts import Damaged, Part

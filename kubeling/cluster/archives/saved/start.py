@@ -17,12 +17,12 @@ from pathlib import Path
 from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore import gitignore, imports, presence
+from kcore.bad_setting import BadSetting
 from kcore.counts import counted
 from kcore.env import Env
 from kcore.ip import join_ranges
 from kcore.meta.gvk import ENDPOINTSLICES, PODS, Resource
 from kcore.meta.objects import Obj, get_path, is_pod_finished, is_pod_ready, key_of, labels_of, namespace_of
-from kcore.tasks import BadSetting
 from knode.images.door.directories import remove_tree
 from knode.localvolumes.store import VolumeStore
 from knode.node.linux.inheritance import pass_nothing_on

@@ -7,10 +7,10 @@ from typing import Any
 from kapi import app
 from kapi.config import ApiConfig
 from kcore import imports, process
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.features.choice import ReleaseChoice, RequestedChoice
 from kcore.ip import join_address
-from kcore.tasks import BadSetting
 from kubeling.cluster.compat import apiserver, nearest
 from kubeling.cluster.compat.envtest.switches import highest
 from kubeling.cluster.compat.flags import Flags

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection
 
-from kcore.tasks import BadSetting
+from kcore.bad_setting import BadSetting
 
 SWITCHES = ('gc', 'controllers', 'pods')
 """The values of `--with`. Each includes those before it."""

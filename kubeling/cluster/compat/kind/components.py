@@ -10,9 +10,9 @@ from pydantic_core import ValidationError
 
 from kapi.config import ApiConfig
 from kcontrol.config import ControlConfig
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.settings import Config, explain
-from kcore.tasks import BadSetting
 from knode.node.config import NodeConfig
 from kubeling.cluster.compat import apiserver
 from kubeling.cluster.compat.flags import Flags

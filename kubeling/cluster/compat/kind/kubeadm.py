@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import PurePosixPath
 
+from kcore.bad_setting import BadSetting
 from kcore.contracts.nodelabels import is_reserved_label
 from kcore.meta import names
 from kcore.meta.objects import Obj
 from kcore.meta.patch.merge import merge_patch
-from kcore.tasks import BadSetting
 from kubeling.cluster.compat import apiserver
 from kubeling.cluster.compat.flags import Flags
 from kubeling.cluster.compat.kind import components, patches

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from kapi.admission.switches import PluginSwitches
+from kcore.bad_setting import BadSetting
 from kcore.features.gates import gates_of
-from kcore.tasks import BadSetting
 from tests.support.kapi.admission.pods import CORE, label, pod
 
 PRIORITIES = '/apis/scheduling.k8s.io/v1/priorityclasses'

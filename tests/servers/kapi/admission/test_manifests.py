@@ -12,9 +12,9 @@ from kapi.admission.configuration import load_settings
 from kapi.loops import manifests
 from kapi.registry.catalog import Catalog
 from kapi.server.schemas import Schemas
+from kcore.bad_setting import BadSetting
 from kcore.features.gates import gates_of
 from kcore.meta.objects import Obj
-from kcore.tasks import BadSetting
 from tests.support.damage import unreadable
 from tests.support.kapi.admission.webhooks import CORE, GROUP, RULE, Hook, binding, configuration, hook  # noqa: F401
 

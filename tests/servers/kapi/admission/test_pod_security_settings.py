@@ -7,7 +7,7 @@ import pytest
 from kapi.admission.configuration import load_settings
 from kclient.api import Client
 from kclient.kubeconfig import ClientConfig
-from kcore.tasks import BadSetting
+from kcore.bad_setting import BadSetting
 from knode.pods.objects import ApiObjects
 
 NAMESPACES = '/api/v1/namespaces'

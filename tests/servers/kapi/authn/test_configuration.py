@@ -6,7 +6,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from kcore import tasks
-from kcore.tasks import BadSetting
+from kcore.bad_setting import BadSetting
 from scripts.lab.waiting import until
 from tests.support.kapi.logins import Provider, bearer, reviewed, service, who
 

@@ -9,9 +9,10 @@ import pytest
 from kapi.app import run
 from kapi.authn.build import check_front_proxy
 from kapi.schemas import builtin
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.features.gates import DEFAULT, gates_of
-from kcore.tasks import BadSetting, until_signalled
+from kcore.tasks import until_signalled
 from tests.support.kapi.audit import audited
 from tests.support.kapi.server.settings import settings
 

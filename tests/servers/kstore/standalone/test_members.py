@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from kcore import protobuf
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.network.grpc.status import GrpcError
-from kcore.tasks import BadSetting
 from kstore import datadir, server
 from kstore.client import StoreClient
 from kstore.config import StoreConfig

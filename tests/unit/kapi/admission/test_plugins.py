@@ -8,8 +8,8 @@ import pytest
 
 from kapi.admission.podsecurity.checks import Level, violations
 from kapi.admission.switches import PluginSwitches
+from kcore.bad_setting import BadSetting
 from kcore.features.gates import DEFAULT
-from kcore.tasks import BadSetting
 from tests.support.kapi.admission.pods import GOOD
 
 

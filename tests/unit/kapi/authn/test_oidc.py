@@ -14,10 +14,10 @@ from kapi.authn.oidc import IdTokens, Issuers, from_flags
 from kapi.authn.provider import DISCOVERY_RETRY_S
 from kapi.authn.user import AUTHENTICATED
 from kcore import gostruct
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.network.calls import Reply
 from kcore.network.proxy_choice import ProxyChoice
-from kcore.tasks import BadSetting
 from tests.support.certificates import IS_CA, certificate, new_key, pem, subject_of
 from tests.support.kapi.authenticators import jwk, settings
 from tests.support.kapi.logins import sign

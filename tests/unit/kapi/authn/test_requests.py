@@ -12,9 +12,9 @@ from kapi.authn.identity import BadToken, TokenInfo
 from kapi.authn.union import Authenticators
 from kapi.authn.user import ANONYMOUS, User
 from kapi.errors import Unauthorized
+from kcore.bad_setting import BadSetting
 from kcore.features.gates import gates_of
 from kcore.network.proxy_choice import ProxyChoice
-from kcore.tasks import BadSetting
 from tests.support.certificates import Authority
 from tests.support.kapi.authenticators import JOIN_TOKEN, http_request, settings, store_join_token
 from tests.support.kapi.cached import store

@@ -15,6 +15,7 @@ from kapi.authz.rules import ALL_PERMISSIONS, RuleList, list_rules
 from kapi.authz.union import AccessRequest
 from kapi.config import ApiConfig
 from kcore import tasks
+from kcore.bad_setting import BadSetting
 from kcore.features.gates import DEFAULT, gates_of
 from kcore.network.proxy_choice import ProxyChoice
 from scripts.lab.waiting import until
@@ -144,7 +145,7 @@ async def test_the_paths_in_a_file_and_in_its_kubeconfig_are_found_below_the_mou
     kubeconfig = {'current-context': 'c', 'clusters': [{'name': 'c', 'cluster': cluster}], 'contexts': contexts}
     (tmp_path / 'kubeconfig').write_text(json.dumps(kubeconfig))
     mounts = {'/etc/hook': str(tmp_path), '/etc/trust': str(tmp_path)}
-    with pytest.raises(tasks.BadSetting, match=re.escape(f'{tmp_path}/ca.crt')):
+    with pytest.raises(BadSetting, match=re.escape(f'{tmp_path}/ca.crt')):
         setup.start(hook(), config_mounts=mounts)
     await setup.start(hook(), config_mounts=mounts | {'/etc/trust': str(authority.directory)}).close()
 

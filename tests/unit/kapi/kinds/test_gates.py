@@ -8,8 +8,8 @@ import pytest
 
 from kapi.kinds import KINDS, gates
 from kapi.schemas.builtin import find_builtin_schema
+from kcore.bad_setting import BadSetting
 from kcore.features.gates import DEFAULT, gates_of
-from kcore.tasks import BadSetting
 
 OLD = gates_of('1.33')
 HOOK = {'exec': {'command': ['a']}}

@@ -3,8 +3,8 @@
 import pytest
 
 from kapi.release.apis import served_kinds
+from kcore.bad_setting import BadSetting
 from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice
-from kcore.tasks import BadSetting
 
 POLICIES = 'admissionregistration.k8s.io/v1/mutatingadmissionpolicies'
 BINDINGS = 'admissionregistration.k8s.io/v1/mutatingadmissionpolicybindings'

@@ -7,7 +7,7 @@ import pytest
 
 from kapi.release import record
 from kapi.storage.urls import open_storage
-from kcore import tasks
+from kcore.bad_setting import BadSetting
 from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, request_file
 from kcore.features.gates import DEFAULT
 from kcore.statefile import write_state
@@ -45,7 +45,7 @@ async def test_a_server_without_flags_serves_what_an_earlier_one_was_told(start)
     assert await start(kubernetes_version='1.36', feature_gates='') == ReleaseChoice(
         '1.36', (), ('batch/v1=false',), is_exact=True
     )
-    with pytest.raises(tasks.BadSetting, match='cannot move down'):
+    with pytest.raises(BadSetting, match='cannot move down'):
         await start(kubernetes_version='1.34')
 
 
@@ -67,14 +67,14 @@ async def test_the_request_that_kctl_leaves_is_fulfilled_once(start, storage, en
 
 async def test_the_record_of_a_later_kubeling_stops_the_server(start, storage):
     await storage.create(record.KEY, b'{"release": "1.99", "more": 1}')
-    with pytest.raises(tasks.BadSetting, match='needs a newer Kubeling'):
+    with pytest.raises(BadSetting, match='needs a newer Kubeling'):
         await start()
 
 
 async def test_a_kind_with_objects_is_not_turned_off(start, storage):
     await start()
     await storage.create('/registry/batch/cronjobs/default/a', b'{}')
-    with pytest.raises(tasks.BadSetting, match=r'cronjobs\.batch would no longer be served'):
+    with pytest.raises(BadSetting, match=r'cronjobs\.batch would no longer be served'):
         await start(runtime_config='batch/v1=false')
     assert (await start(runtime_config='batch/v1/jobs=false')).runtime_config == ('batch/v1/jobs=false',)
 

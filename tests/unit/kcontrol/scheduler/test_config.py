@@ -9,8 +9,8 @@ from kcontrol.scheduler.config.file import parse_policy, read_policy
 from kcontrol.scheduler.core import Core
 from kcontrol.scheduler.podinfo import parse_pod
 from kcore import goyaml
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
-from kcore.tasks import BadSetting
 
 HEAD = 'apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n'
 

@@ -7,9 +7,9 @@ import random
 import pytest
 
 from kapi.kinds.resource.resourceslice import KIND
+from kcore.bad_setting import BadSetting
 from kcore.env import Env
 from kcore.protobuf import message
-from kcore.tasks import BadSetting
 from knode.node.devices import slices
 from knode.node.devices.declared import devices_of, load_device_groups
 from knode.node.errors import DeviceError, VolumeError

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from kcore.tasks import BadSetting
+from kcore.bad_setting import BadSetting
 from kubeling.build.registry import access
 from kubeling.build.registry.api import Api
 from kubeling.build.registry.server import serving

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from pydantic import ValidationError
 
+from kcore.bad_setting import BadSetting
 from kcore.features.gates import DEFAULT
-from kcore.tasks import BadSetting
 from kctl.main import main
 from kubeling.cluster.compat.envtest import apiserver
 from kubeling.cluster.compat.flags import Flags, run
