@@ -87,7 +87,7 @@ def trials(tmp_path, monkeypatch) -> Trials:
         raise Started
 
     def resolve(host, *more, real=socket.getaddrinfo, **options):
-        if host not in ('127.0.0.1', 'localhost'):
+        if os.fsdecode(host or '') not in ('127.0.0.1', 'localhost'):
             raise socket.gaierror(socket.EAI_NONAME, 'Name or service not known')
         return real(host, *more, **options)
 
