@@ -18,7 +18,7 @@ from pathlib import Path
 
 from bench import catalogue, differences, display, measurement, options, page, running, shapes, store
 from bench.beside import busy_loops
-from bench.common import CannotRun, Settings, Side, etcds, kstore_as_etcd
+from bench.common import CannotRun, Settings, Side, etcds, kstore, kstore_as_etcd
 from bench.contents import TABLES
 from bench.figures import OUTPUT
 from bench.measurement import Measurement
@@ -125,6 +125,9 @@ def settings_of(args: argparse.Namespace) -> Settings:
     peers = etcds(args.bin) if args.vs == 'etcd' else ()
     if args.vs == 'etcd' and not peers:
         raise CannotRun(NO_ETCD)
+    if args.against and args.name == 'watch':
+        kind, start = ('etcd', kstore_as_etcd) if args.protocol == 'etcd' else ('kubeling', kstore)
+        peers = (Side(str(args.against), kind, partial(start, checkout=args.against.resolve())),)
     is_repeated = (peers or args.vs or args.name == 'breadth') and not (args.smoke or args.is_short)
     settings = Settings(
         seconds=args.seconds or _usual_seconds(args),

@@ -169,9 +169,9 @@ def _started(kind: str, members: Sequence[Member], start: Callable[[Member], Non
 
 
 @contextlib.contextmanager
-def kstore_as_etcd(members: int = MEMBERS) -> Iterator[Target]:
+def kstore_as_etcd(members: int = MEMBERS, checkout: Path | None = None) -> Iterator[Target]:
     """A fresh store that is loaded through etcd's protocol."""
-    with kstore(members) as target:
+    with kstore(members, checkout) as target:
         asyncio.run(_wait_for_etcd(target.endpoints))
         yield replace(target, kind='etcd')
 

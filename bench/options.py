@@ -23,7 +23,7 @@ DRAWN_MAX = 4
 """The most runs in one picture, which has a colour for each."""
 OBJECTS = range(50, 100_001)
 """The values of --objects. With fewer, the 50 clients would change the same objects at once."""
-COMPARING = ('images', 'control-plane', 'instructions')
+COMPARING = ('watch', 'images', 'control-plane', 'instructions')
 """The benchmarks that take --against."""
 DESCRIPTION = f"""\
 Measure Kubeling. Each benchmark starts its own servers, and removes them.

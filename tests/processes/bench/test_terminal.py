@@ -95,6 +95,21 @@ def test_a_terminal_gets_the_time_left_and_a_table_without_json(tmp_path):
     assert max(map(len, text.splitlines())) <= 100, text
 
 
+def test_watch_runs_the_store_of_another_checkout_as_its_peer(tmp_path):
+    other = tmp_path / 'other'
+    (other / 'kctl').mkdir(parents=True)
+    (other / 'kstore.py').write_text(
+        'import os, sys\n'
+        'open("started", "a").write("x")\n'
+        'os.execv(sys.executable, [sys.executable, "-P", "-m", "kstore", *sys.argv[1:]])\n'
+    )
+    arguments = ['watch', '--watchers', '2', '--seconds', '0.2', '--against', str(other), '--save', os.devnull]
+    with started(['-m', 'bench', *arguments], tmp_path) as command:
+        assert command.wait() == 0, command.output()
+    assert f'"peer": "{other}"' in command.output()
+    assert (other / 'started').read_text() == 'xxx'
+
+
 def contents(endpoints) -> dict[bytes, int]:
     async def read() -> dict[bytes, int]:
         async with StoreClient(endpoints, Env.real(), deadline_s=60) as client:
