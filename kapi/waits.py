@@ -8,7 +8,7 @@ streams nor a server that hangs takes anything from the other users. Kubernetes 
 import asyncio
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import NamedTuple
 
@@ -40,9 +40,8 @@ class Places:
         self.taken = 0
         self._held: Counter[Share] = Counter()
 
-    @contextmanager
-    def hold(self, share: Share, count: int) -> Iterator[None]:
-        """Hold `count` places during the block. Raises TooManyRequests."""
+    def take(self, share: Share, count: int) -> None:
+        """Raises TooManyRequests."""
         total = min(PLACES_MAX, openfiles.client_descriptors() // 2)
         if self._held[share] >= total - self.taken:
             raise TooManyRequests(
@@ -53,13 +52,12 @@ class Places:
             raise TooManyRequests(f'the API server {openfiles.SHORTAGE}')
         self._held[share] += count
         self.taken += count
-        try:
-            yield
-        finally:
-            self.taken -= count
-            self._held[share] -= count
-            if not self._held[share]:
-                del self._held[share]
+
+    def give_back(self, share: Share, count: int) -> None:
+        self.taken -= count
+        self._held[share] -= count
+        if not self._held[share]:
+            del self._held[share]
 
 
 class Caller:
@@ -96,9 +94,19 @@ def waiting_for(what: str, address: str = '', body_bytes: int = 0) -> Iterator[N
     It is no failure of that server, so no `failurePolicy` may ignore it.
     """
     caller = CALLER.get()
-    with ExitStack() as stack:
-        if caller is not None and caller.places is not None:
-            stack.enter_context(caller.places.hold(Share(caller.user, what, address), 1 + body_bytes // PLACE_BYTES))
-        if caller is not None and caller.seats:
-            stack.callback(asyncio.get_running_loop().call_later(SEAT_S, caller.stand_up).cancel)
+    if caller is None:
         yield
+        return
+    places = caller.places
+    share = Share(caller.user, what, address)
+    count = 1 + body_bytes // PLACE_BYTES
+    if places:
+        places.take(share, count)
+    timer = asyncio.get_running_loop().call_later(SEAT_S, caller.stand_up) if caller.seats else None
+    try:
+        yield
+    finally:
+        if timer:
+            timer.cancel()
+        if places:
+            places.give_back(share, count)

@@ -8,7 +8,6 @@ from collections.abc import Callable, Sequence
 from kapi.backends import Backend, BackendTransport
 from kapi.crd.review import KIND, BadConversion, converted_objects
 from kapi.errors import ConversionFailed
-from kapi.schemas.sizes import is_heavy
 from kapi.webhook_call import NoResponse, post_review
 from kapi.worker import Load, Worker
 from kcore.meta.objects import Obj
@@ -17,6 +16,8 @@ TIMEOUT_S = 30
 """Upstream's deadline of one conversion."""
 RESPONSE_BYTES_MAX = 8 * 1024 * 1024
 """How much longer than the review a response may be. A review has about 500 kB, or one larger object."""
+QUICK_RESPONSE_BYTES = 1024 * 1024
+"""A longer response is checked in the thread for large objects. That would cost a list's usual reviews a third more."""
 REVIEW_VERSIONS = ('v1', 'v1beta1')
 
 
@@ -49,7 +50,7 @@ class Webhook:
                 self._transport, self._backend, review, timeout_s=TIMEOUT_S, bytes_max=RESPONSE_BYTES_MAX
             )
             load = Load()
-            load.is_heavy = is_heavy(body)
+            load.is_heavy = len(body) > QUICK_RESPONSE_BYTES
             return await self._worker.run(load, converted_objects, review, body)
         except NoResponse as e:
             raise ConversionFailed(f'{webhook} failed: {e}') from None
