@@ -3,10 +3,12 @@
 Source: apiextensions-apiserver pkg/apiserver/conversion/webhook_converter.go.
 """
 
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
 from kapi.registry.broken import invalid, too_long
+from kapi.registry.strategy import Invalid
 from kapi.schemas import sizes
 from kapi.webhook_call import WebhookStatus
 from kcore import gostruct
@@ -115,12 +117,15 @@ def _check_map(name: str, values: Obj) -> None:
     """Raise BadConversion unless these labels or annotations are valid."""
     if None in values.values():
         raise BadConversion(f'returned invalid metadata: a value of metadata.{name} is null')
+    if first := next(_errors_of_map(name, values), None):
+        raise BadConversion(f'returned invalid metadata: {first.field}: {first.message}')
+
+
+def _errors_of_map(name: str, values: Obj) -> Iterator[Invalid]:
     if name == 'labels':
-        broken = [invalid('metadata.labels', offender, why) for offender, why in names.labels(values)]
-    else:
-        path = 'metadata.annotation'  # Upstream's text has the singular.
-        broken = [invalid(path, key, why) for key in values for why in names.label_key(key.lower())]
-        if sum(len(f'{key}{value}'.encode()) for key, value in values.items()) > names.ANNOTATIONS_MAX_BYTES:
-            broken.append(too_long(path, names.ANNOTATIONS_MAX_BYTES))
-    if broken:
-        raise BadConversion(f'returned invalid metadata: {broken[0].field}: {broken[0].message}')
+        yield from (invalid('metadata.labels', offender, why) for offender, why in names.labels(values))
+        return
+    path = 'metadata.annotation'  # Upstream's text has the singular.
+    yield from (invalid(path, key, why) for key in values for why in names.label_key(key.lower()))
+    if sum(len(f'{key}{value}'.encode()) for key, value in values.items()) > names.ANNOTATIONS_MAX_BYTES:
+        yield too_long(path, names.ANNOTATIONS_MAX_BYTES)
