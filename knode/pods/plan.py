@@ -21,7 +21,7 @@ from random import Random
 
 from kcore.contracts.pace import RELIST_S, RESTART, first_sync_after
 from kcore.meta.objects import Obj
-from kcore.meta.restarts import can_restart_all, restart_policy
+from kcore.meta.restarts import restart_policy
 from knode.pods.model import (
     BACKOFF_CAP_S,
     Action,
@@ -269,10 +269,8 @@ def _stop_for_probe(view: PodView, c: Obj, kind: ContainerKind, record: Containe
         return Stop(record, pod_grace_s, results.restart_reason)
     probe = c.get('livenessProbe' if results.started else 'startupProbe') or {}
     grace_s = float(probe.get('terminationGracePeriodSeconds') or pod_grace_s)
-    # A kubelet decides on the restart before it kills, so OnFailure restarts even after a clean exit.
-    # A rule that restarts all containers must still see the exit code.
-    replaces = kind == 'main' and not is_last_attempt and not can_restart_all({'containers': [c]})
-    return Stop(record, grace_s, results.restart_reason, replaces=replaces)
+    # A kubelet decides on the restart before it kills, so neither the exit code nor a rule has a say in it.
+    return Stop(record, grace_s, results.restart_reason, replaces=kind == 'main' and not is_last_attempt)
 
 
 def _resources_that_need_restart(c: Obj) -> set[str]:

@@ -177,8 +177,10 @@ CHANGED = 'Container a definition changed, will be restarted'
     'a failed probe stops it for a restart': ('a', {'a': RUNS}, failing('a') | ON_FAILURE, [('probe', 7, True)]),
     'its rules have no say in that':
         ('a', {'a': RUNS}, failing('a') | {'a': ON_FAILURE | RESTART_ON_42}, [('probe', 7, True)]),
-    'but its exit may still restart all containers':
-        ('a', {'a': RUNS}, failing('a') | {'a': ON_FAILURE | RESTART_ALL_ON_42}, [('probe', 7, False)]),
+    'nor has one that restarts all containers':
+        ('a', {'a': RUNS}, failing('a') | {'a': ON_FAILURE | RESTART_ALL_ON_42}, [('probe', 7, True)]),
+    'with Never, that rule sees the exit code':
+        ('a b', {'a': RUNS, 'b': RUNS}, failing('a') | {'a': NEVER | RESTART_ALL_ON_42}, [('probe', 7, False)]),
     'the liveness probe may have its own grace period':
         ('a', {'a': RUNS}, failing('a') | {'a': PROBES}, [('probe', 2, True)]),
     'so may the startup probe': ('a', {'a': RUNS}, failing('a', started=False) | {'a': PROBES}, [('probe', 3, True)]),
