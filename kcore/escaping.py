@@ -5,7 +5,6 @@ stay raw in kubectl, are printed inside `raw()`. Bytes that go to a stream's `bu
 """
 
 import io
-import re
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -21,11 +20,6 @@ _is_raw = ContextVar('is_raw', default=False)
 def for_terminal(text: str) -> str:
     """Spell out all control characters apart from tabs and line feeds."""
     return text.translate(_ESCAPES)
-
-
-def with_html_escapes(text: str) -> str:
-    """JSON with the characters escaped that Go escapes for HTML."""
-    return re.sub('[<>&\u2028\u2029]', lambda found: f'\\u{ord(found[0]):04x}', text)
 
 
 class EscapingStream(io.TextIOWrapper):

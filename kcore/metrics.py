@@ -34,7 +34,7 @@ _Section = tuple[str, str]
 
 
 def render(registry: Collector) -> bytes:
-    """The text that a scraper reads. A server uses `scrape`."""
+    """The text that a scraper reads. A server with many samples uses `scrape`."""
     return _joined(_sections(registry))
 
 

@@ -11,7 +11,8 @@ import click
 from kclient.blocking.errors import CommandError, UnsupportedUsage
 from kcore import goyaml
 from kcore.columns import Columns
-from kcore.escaping import for_terminal, raw, with_html_escapes
+from kcore.escaping import for_terminal, raw
+from kcore.gojson import with_go_escapes
 from kcore.meta.objects import Obj
 from kubeling.files import read_argument_file
 
@@ -107,7 +108,7 @@ def to_yaml(obj: Any) -> str:
 
 def to_json(obj: Any) -> str:
     """An object as JSON with sorted keys, indented by four blanks."""
-    return with_html_escapes(json.dumps(obj, indent=4, sort_keys=True, ensure_ascii=False)) + '\n'
+    return with_go_escapes(json.dumps(obj, indent=4, sort_keys=True, ensure_ascii=False)) + '\n'
 
 
 def label(obj: Obj) -> str:

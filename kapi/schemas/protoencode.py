@@ -17,6 +17,7 @@ import orjson
 from kapi.schemas.builtin import JSON_SCHEMA, Definitions, builtin_definitions
 from kapi.schemas.protobuf import MAGIC, wire_of
 from kcore.features.gates import DEFAULT, Gates
+from kcore.gojson import with_go_escapes
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_duration, parse_time
 from kcore.protobuf import BYTES, varint
@@ -30,7 +31,6 @@ HEADS_KEPT = 256
 """The encoded tag and length of a field are cached for values shorter than this."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
-_ESCAPES = [(character.encode(), b'\\u%04x' % ord(character)) for character in '<>&\u2028\u2029']
 _ZEROS: dict[str, Any] = {'s': '', 'v': 0, 'b': False, 'd': 0.0, 'Q': '0', 'I': 0, 'D': '0s', 'y': '', 'L': ()}
 
 
@@ -237,10 +237,7 @@ def _int_or_string(value: int | str) -> bytes:
 
 def _raw(value: Any) -> bytes:
     """Encode raw JSON with Go's escapes, because kubectl compares the bytes of a ControllerRevision with its own."""
-    text = orjson.dumps(value)
-    for character, escape in _ESCAPES:
-        text = text.replace(character, escape)
-    return _field(1, text)
+    return _field(1, with_go_escapes(orjson.dumps(value)))
 
 
 def _schema_or(known: Definitions, number: int, other: Writer, before: bytes = b'') -> Writer:

@@ -12,6 +12,7 @@ from typing import Any
 
 import orjson
 
+from kcore.gojson import with_go_escapes
 from kcore.meta.objects import Obj
 
 _METADATA = b'"metadata":{'
@@ -27,6 +28,7 @@ def encode(obj: Obj, dumps: Callable[[Obj], bytes] = orjson.dumps) -> bytes:
     ordered = {'kind': obj['kind'], 'apiVersion': obj['apiVersion'], 'metadata': None, **obj}
     ordered['metadata'] = metadata
     value = dumps(ordered)
+    # kubectl compares the bytes of a ControllerRevision's data with its own.
     return with_go_escapes(value) if obj['kind'] == 'ControllerRevision' else value
 
 
@@ -39,13 +41,6 @@ def encode_wrapper(wrapper: Any) -> bytes:
         return orjson.dumps(wrapper)
     except orjson.JSONEncodeError:
         return json.dumps(wrapper, ensure_ascii=False, separators=(',', ':')).encode()
-
-
-def with_go_escapes(value: bytes) -> bytes:
-    """JSON with the escapes that Go adds. kubectl compares the bytes of a ControllerRevision's data with its own."""
-    for character in '<>&\u2028\u2029':
-        value = value.replace(character.encode(), b'\\u%04x' % ord(character))
-    return value
 
 
 def stamp(value: bytes, rv: int) -> bytes:

@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Any
 
 from kclient.blocking.errors import CommandError
-from kcore.escaping import with_html_escapes
+from kcore.gojson import with_go_escapes
 from kcore.meta.jsonpath import QUOTED_PATTERN, JsonPath, NoSuchIndex, PathError, unquote
 
 NODES_MAX = 1_000
@@ -29,7 +29,7 @@ class Loop:
 
 def compact_json(value: Any) -> str:
     """JSON as Go writes a map."""
-    return with_html_escapes(json.dumps(value, sort_keys=True, separators=(',', ':'), ensure_ascii=False))
+    return with_go_escapes(json.dumps(value, sort_keys=True, separators=(',', ':'), ensure_ascii=False))
 
 
 def relaxed(path: str) -> str:

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
-from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
+from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily, Metric
 
+from kcore import metrics
 from kcore.buckets import Buckets
 from kcore.etcd import CLUSTER_VERSION
 from kcore.loop_metrics import LoopCollector
@@ -27,7 +28,7 @@ def render(member: Member, server: GrpcServer, dispatcher: Dispatcher | None, *,
     ProcessCollector(registry=registry)
     registry.register(LoopCollector())
     registry.register(MemberCollector(member, server, dispatcher, prefixes=prefixes))
-    return generate_latest(registry)
+    return metrics.render(registry)
 
 
 class MemberCollector:

@@ -18,9 +18,9 @@ from kapi.admission.typechecking import TypeChecking
 from kapi.admission.versions import seen_as
 from kapi.errors import ApiError, InvalidObject, TooLarge
 from kapi.storage.cache import Cache
-from kapi.storage.codec import with_go_escapes
 from kcore.features import ungated
 from kcore.features.gates import Gates
+from kcore.gojson import with_go_escapes
 from kcore.meta.objects import Obj, status_of
 
 ANNOTATION_CHARS_MAX = 10 * 1024

@@ -27,9 +27,9 @@ from kapi.registry.kind import Kind
 from kapi.registry.normal import SchemaConformer
 from kapi.schemas.sizes import is_heavy
 from kapi.storage.cache import Cache
-from kapi.storage.codec import with_go_escapes
 from kcore.env import Env
 from kcore.features import ungated
+from kcore.gojson import with_go_escapes
 from kcore.meta import patch as patches
 from kcore.meta.objects import Obj
 from kcore.meta.selectors import SelectorError

@@ -11,11 +11,11 @@ from typing import BinaryIO
 import orjson
 
 from kapi.storage.cache import REGISTRY, resource_prefix
-from kapi.storage.codec import with_go_escapes
 from kapi.storage.compression import JSON_BYTES_MAX
 from kcore.contracts import revocation
 from kcore.contracts.clusterset import ROSTER_ANNOTATION
 from kcore.contracts.tokensecrets import TOKEN_SECRET_TYPE
+from kcore.gojson import with_go_escapes
 from kcore.meta.objects import Obj, annotations_of, controller_of, key_of, labels_of, namespace_of, spec_of
 from kstore.mvcc.operations import KEY_BYTES_MAX
 from kubeling.cluster.archives.saved.parts import Damaged
