@@ -16,7 +16,6 @@ import pytest
 
 from scripts.lab.localcluster import KCTL, OFFLINE, up_words
 from tests.support.kubectl import KUBECTL, KUBECTLS
-from tests.support.paths import ROOT
 from tests.support.ports import port_base
 
 COMMAND_TIMEOUT_S = 90
@@ -50,12 +49,10 @@ class LocalCluster:
         self.prefix: tuple[str, ...] = ()
         """The command by which `kctl` is started."""
         self.kubectl_path = KUBECTL
-        self.working_directory = ROOT
 
     def use_default_kubeconfig(self) -> None:
-        """Let the commands find `~/.kube/config`. They leave the checkout, whose `.kubeling` would come first."""
+        """Let the commands find `~/.kube/config`."""
         self.settings['KUBECONFIG'] = ''
-        self.working_directory = self.data.parent
 
     @property
     def environment(self) -> dict[str, str]:
@@ -83,7 +80,7 @@ class LocalCluster:
     def run(self, *argv: str, check: bool = True, stdin: str | None = None) -> subprocess.CompletedProcess[str]:
         done = subprocess.run(
             argv,
-            cwd=self.working_directory,
+            cwd=self.data.parent,  # in the checkout they would find the `.kubeling` of `./scripts/up`
             env=self.environment,
             input=stdin,
             capture_output=True,

@@ -25,6 +25,6 @@ def configure(cluster: LocalCluster, options: dict[str, object]) -> None:
 
 def typed(cluster: LocalCluster, command: str) -> str:
     """The output of a command that is typed beside the data directory."""
-    python, kubectl, folder = (shlex.quote(str(p)) for p in (sys.executable, cluster.kubectl_path, cluster.data.parent))
-    prelude = f'kctl() {{ {python} -m kctl "$@"; }}; kubectl() {{ {kubectl} "$@"; }}; cd {folder}'
+    python, kubectl = shlex.quote(sys.executable), shlex.quote(str(cluster.kubectl_path))
+    prelude = f'kctl() {{ {python} -m kctl "$@"; }}; kubectl() {{ {kubectl} "$@"; }}'
     return cluster.run('bash', '-c', f'{prelude}\n{command}').stdout
