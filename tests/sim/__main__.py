@@ -66,6 +66,7 @@ import argparse
 import gc
 import importlib
 import logging
+import multiprocessing
 import sys
 import time
 from collections.abc import Iterator
@@ -128,7 +129,8 @@ def main() -> int:
     began = reported = time.monotonic()
     failed = done = 0
     counts: dict[str, int] = {}
-    with ProcessPoolExecutor(args.jobs) as pool:
+    # A worker that is not forked does not import a package's `__main__`, so it would lack `one`.
+    with ProcessPoolExecutor(args.jobs, multiprocessing.get_context('fork')) as pool:
         todo = cases(args.start, args.seeds, args.only)
         size = 2 if args.stop_at else 40  # seeds behind the one that ends it would be for nothing
         while batch := list(islice(todo, size * args.jobs)):
