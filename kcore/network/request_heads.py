@@ -29,7 +29,7 @@ class BoundedConnection(web.RequestHandler):
     neither a new request nor a part of a body. The server's handler must call `begin_request` and `end_request`.
     """
 
-    __slots__ = '_bytes_without_progress', '_is_websocket', '_overflow_timer', 'body', 'busy', 'is_in_reserve'
+    __slots__ = '_bytes_without_progress', '_is_websocket', '_overflow_timer', '_task', 'body', 'busy', 'is_in_reserve'
 
     def __init__(self, manager: web.Server, **options: Any) -> None:
         """Set up a connection of this server. `options` go to aiohttp's `RequestHandler`."""
@@ -44,6 +44,14 @@ class BoundedConnection(web.RequestHandler):
         self._is_websocket = False
         self._bytes_without_progress = 0
         self._overflow_timer: asyncio.TimerHandle | None = None
+        self._task: asyncio.Task[object] | None = None
+
+    async def start(self) -> None:
+        self._task = asyncio.current_task()
+        try:
+            await super().start()
+        finally:
+            self._task = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
@@ -65,6 +73,8 @@ class BoundedConnection(web.RequestHandler):
     def connection_lost(self, exc: BaseException | None) -> None:
         if self._overflow_timer is not None:
             self._overflow_timer.cancel()
+        if self._task is not None and not self.busy:
+            self._task.cancel()  # aiohttp's loop would fail on a request that was parsed but has not begun
         super().connection_lost(exc)
 
     def begin_request(self, request: web.BaseRequest) -> None:

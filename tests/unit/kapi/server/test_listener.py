@@ -218,6 +218,37 @@ async def test_clients_that_disconnect_while_their_bytes_are_held_do_not_block_o
         await until(heard, 20)
 
 
+async def test_held_bytes_that_get_their_turn_as_the_connection_closes_are_dropped():
+    turns = LoopBudget(lambda: 0)
+    connections = []
+    is_held = asyncio.Event()
+
+    async def answer(request: web.BaseRequest) -> web.Response:
+        connections.append((request.protocol, request.task))
+        request.protocol.flow = 'busy'
+        return web.Response(text='ok')
+
+    turns.reads.may = lambda _flow: False
+    turns.reads.hold = lambda *_: is_held.set()
+    runner = web.ServerRunner(Listener(answer, turns=turns), shutdown_timeout=0.1)
+    await runner.setup()
+    await web.TCPSite(runner, '127.0.0.1', 0).start()
+    async with asyncio.timeout(20):
+        reader, writer = await asyncio.open_connection(*runner.addresses[0])
+        writer.write(REQUEST)
+        await reader.readuntil(b'ok')
+        writer.write(REQUEST)
+        await is_held.wait()
+        [(connection, request_loop)] = connections
+        connection.transport.abort()
+        connection.read()
+        await asyncio.wait([request_loop])
+    writer.close()
+    await runner.cleanup()
+    assert request_loop.cancelled(), request_loop.exception()
+    assert len(connections) == 1
+
+
 @contextlib.asynccontextmanager
 async def acceptor(authority: Any, turns: LoopBudget) -> AsyncIterator[tuple[int, ssl.SSLContext]]:
     """A listener that accepts in turns. Yields its port and a client's TLS context."""
