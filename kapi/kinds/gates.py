@@ -132,7 +132,7 @@ FIELDS = {
     ),
     'DRADerivedAttributes': Gated(_of_claims(f'{_REQUESTS}.derivedAttributes')),
     'DRADeviceBindingConditions': Gated(
-        _of_claims(status=[f'{_RESULTS}.bindingConditions|bindingFailureConditions'])
+        _of_claims(status=[f'{_RESULTS}.bindingConditions|bindingFailureConditions', 'allocation.allocationTimestamp'])
         | {'ResourceSlice': ['spec.devices.bindingConditions|bindingFailureConditions|bindsToNode']}
     ),
     'DRADeviceCompatibilityGroups': Gated({'ResourceSlice': ['spec.devices.consumesCounters.compatibilityGroups']}),
