@@ -126,7 +126,7 @@ async def await_fresh_cache(cache: Cache, options: ListOptions) -> None:
 async def _exact(cache: Cache, asked: _Range, rv: int, *, after: str, limit: int) -> ListResult:
     try:
         if rv < cache.listable_from:
-            raise Compacted(oldest=cache.listable_from)
+            raise Compacted
         # An empty range: the store alone decides when a version expires, so that all API servers agree.
         await cache.storage.list(f'{asked.scope}/', rv=rv, limit=1)
         await asked.resource.lists.turn()
