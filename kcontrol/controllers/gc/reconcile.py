@@ -188,9 +188,10 @@ class Collector:
         if owner is None or owner.namespace not in ('', node.namespace):
             return await self._state_of_unseen(node, ref)
         named = self._found.find(str(ref.get('apiVersion')), str(ref.get('kind')))
-        is_misnamed = named and (named.qualified, ref.get('name')) != (owner.resource.qualified, owner.name)
-        if named and is_misnamed and (node.namespace or not named.namespaced) and await is_exact(self._c.client):
-            return await self._read_state(named, node.namespace, str(ref.get('name')), owner.uid)
+        if named and (node.namespace or not named.namespaced):
+            is_misnamed = (named.qualified, ref.get('name')) != (owner.resource.qualified, owner.name)
+            if is_misnamed and await is_exact(self._c.client):
+                return await self._read_state(named, node.namespace, str(ref.get('name')), owner.uid)
         if not owner.foreground:
             return 'solid'
         # A second deletion may have changed the owner's policy to Orphan.

@@ -6,10 +6,12 @@ docs/develop/irreversible-steps.md.
 
 import asyncio
 from contextlib import nullcontext
+from unittest.mock import AsyncMock
 
 import pytest
 
 from kclient.queue import OVERALL_BURST
+from kcontrol.controllers.gc import reconcile
 from kcontrol.controllers.gc.reconcile import ABSENT_MAX, SYNC_S
 from kcore.meta.gvk import CONFIGMAPS, NODES, SECRETS
 from tests.support.kcontrol.collector import GONE, api, blocking
@@ -201,3 +203,28 @@ def test_the_memory_of_absent_owners_is_bounded(api, owner, others):
         api.add('second', owners=[owner])
         await api.settle()
         assert (api.objects, len(api.sent('get'))) == ({}, 1)
+
+
+@pytest.mark.parametrize(
+    ('resource', 'mistake', 'is_exact', 'stays'),
+    [
+        (CONFIGMAPS, {}, True, True),
+        (CONFIGMAPS, {'name': 'misspelt'}, True, False),
+        (CONFIGMAPS, {'name': 'misspelt'}, False, True),
+        (CONFIGMAPS, {'kind': 'Secret'}, True, False),
+        (CONFIGMAPS, {'kind': 'Unserved'}, True, True),
+        (NODES, {'name': 'misspelt'}, True, False),
+        (NODES, {'kind': 'Secret'}, True, True),
+    ],
+)
+def test_the_uid_of_a_cached_owner_keeps_a_dependent_unless_an_exact_cluster_can_look_up_the_wrong_name(
+    api, monkeypatch, *, resource, mistake, is_exact, stays
+):
+    monkeypatch.setattr(reconcile, 'is_exact', AsyncMock(return_value=is_exact))
+    owner = api.add('owner', NODES)
+
+    @api.play
+    async def _():
+        api.add('dependent', resource, owners=[reference(owner, **mistake)])
+        await api.settle()
+        assert ('dependent' in api.objects) == stays
