@@ -8,7 +8,7 @@ import itertools
 import pytest
 
 from kapi.loops.staleness import end_stale_watches
-from kapi.storage.base import Compacted, KeyExists, Replaced
+from kapi.storage.base import USES_RESERVE, Compacted, KeyExists, Replaced
 from kapi.storage.cache import Cache
 from kapi.storage.urls import open_storage
 from kcore.sim import SimDisk
@@ -144,3 +144,21 @@ async def test_a_cache_goes_on_in_the_same_store_after_a_lost_connection(store, 
         assert (await cache.get(f'{KEY}-3')).value == b'third'
         assert not running.done()
         assert is_compacted or cache.runs.own == run
+
+
+@pytest.mark.parametrize('uses_reserve', [False, True])
+@simulated()
+async def test_an_update_is_applied_once_to_the_newest_value_and_returns_its_revision(store, scheme, uses_reserve):
+    seen = []
+
+    async def append(current):
+        seen.append(current.value)
+        return current.value + b' third' if len(seen) < 3 else current.value
+
+    async with driver(store, scheme) as storage:
+        stale = await storage.create(KEY, b'first')
+        await storage.update(KEY, setting(b'second'))
+        with USES_RESERVE.set(uses_reserve):
+            written = await storage.update(KEY, append, origin=stale)
+        assert seen == [b'first', b'second']
+        assert (written.value, written) == (b'second third', await storage.get(KEY))

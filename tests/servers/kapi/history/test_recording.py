@@ -422,3 +422,17 @@ async def test_secrets_never_reach_the_disk_in_clear_text(site, keys):
         with closing(sqlite3.connect(file)) as db:
             stored += b''.join(zstd.decompress(data) for (data,) in db.execute('SELECT data FROM blocks'))
     assert [text in stored for text in (b'visible', b'hunter2', base64.b64encode(b'hunter'))] == [True, False, False]
+
+
+def test_an_archive_reports_a_failure_only_when_its_newest_segment_is_lost(tmp_path):
+    with closing(archive.Archive(Env.real(), tmp_path, bytes_max=2**30, retention=2**50)) as found:
+        found.open()
+        assert found.failure == ''
+        found.begin([], Span(100, 100, 1, ''))
+        assert found.failure == ''
+        found.close()
+        [file] = tmp_path.glob('*.sqlite')
+        file.unlink()
+        with pytest.raises(archive.FAILURES):
+            found.append([Record('/k/a', 101, 'updated', 2, b'a')], 101, 2)
+        assert found.failure == 'one of its files was lost or damaged'

@@ -40,6 +40,20 @@ async def test_a_patch_of_the_metadata_that_shares_the_rest_of_the_pod_gets_the_
     assert shared == await answers()
 
 
+@pytest.mark.parametrize('kind', ['merge-patch', 'strategic-merge-patch'])
+async def test_an_annotation_that_a_patch_of_the_labels_drops_also_loses_its_manager(api, world, kind):
+    async def with_obsolete_annotation(current):
+        return current.value.replace(b'example.com/note', b'pod.beta.kubernetes.io/init-containers')
+
+    metadata = {'name': 'p', 'annotations': {'example.com/note': '[]', 'kept': ''}}
+    await api.post(PODS, {'metadata': metadata, 'spec': {'containers': [{'name': 'c', 'image': 'i'}]}})
+    await world.server.cache.update('/registry/pods/default/p', with_obsolete_annotation)
+    assert (await api.get(f'{PODS}/p')).text.count('init-containers') == 2
+    patched = await api.patch(f'{PODS}/p', {'metadata': {'labels': {'a': 'b'}}}, kind)
+    assert patched.json['metadata']['annotations'] == {'kept': ''}
+    assert 'init-containers' not in patched.text
+
+
 def variants(value):
     """Copies of a value in which one text or number is another, valid or not."""
     if isinstance(value, dict):

@@ -1,11 +1,13 @@
 """The forms in which the Loki API passes on what a node has found."""
 
+from unittest.mock import ANY
 from urllib.parse import urlencode
 
 import pytest
 
 from kapi.server.kubelet import KubeletClient
 from kapi.usage.figures import Unreachable
+from tests.support.kapi.rights import grant, rule
 
 LABELS = {'pod': 'web'}
 LINE = 'path=/ status=200'
@@ -67,3 +69,39 @@ async def test_a_tail_sends_each_warning_of_a_node_once_even_without_lines(api, 
     assert warning == {'streams': [], 'warnings': ['node one: lines were dropped']}
     assert lines == {'streams': [{'stream': LABELS, 'values': [['100000000000', LINE]]}]}
     assert silence['warnings'][0].endswith('timed out')
+
+
+LOGS = rule('get', 'pods/log')
+HISTORY = rule('get', 'pods/history')
+
+
+@pytest.mark.usefixtures('get')
+@pytest.mark.parametrize(
+    ('rules', 'namespace', 'query', 'granted'),
+    [
+        ([LOGS, HISTORY], '', '{pod="web"}', None),
+        ([LOGS, HISTORY], 'default', '{pod="web"}', {'default': {'pods': None}}),
+        ([LOGS], 'default', '{pod="web"}', {'default': {'pods': None, 'starts': {}}}),
+        ([LOGS], '', '{namespace="default"}', {'default': {'pods': None, 'starts': {}}}),
+        ([rule('get', 'pods/log', 'web'), HISTORY], 'default', '{pod="web"}', {'default': {'pods': ['web']}}),
+        ([LOGS], 'default', '{namespace="kube-system"}', 403),
+        ([rule('get', 'pods'), HISTORY], 'default', '{pod="web"}', 403),
+    ],
+)
+async def test_nodes_search_only_the_logs_that_the_user_may_get(
+    world, api, monkeypatch, *, rules, namespace, query, granted
+):
+    asked = []
+
+    async def search_logs(self, node, search):
+        asked.append(search.grants)
+        return FOUND
+
+    monkeypatch.setattr(KubeletClient, 'search_logs', search_logs)
+    await grant(api, 'eve', rules, namespace)
+    answer = await (await world.user('eve')).get('/loki/api/v1/query_range', params={'query': query})
+    if granted == 403:
+        assert (answer.status, asked) == (403, [])
+    else:
+        assert answer.status == 200, answer.text
+        assert asked == [granted and {name: {'since': ANY, **one} for name, one in granted.items()}]
