@@ -1,7 +1,10 @@
 """The running controller gives out and takes back the addresses of load balancers."""
 
-from kcore.contracts.balancer import entries_of
+import pytest
+
+from kcore.contracts.balancer import CONDITION, RESERVED_ANNOTATION, entries_of
 from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, SERVICES
+from kcore.meta.objects import get_condition
 from tests.support.kcontrol.loadbalancers import NET, service
 
 
@@ -37,3 +40,30 @@ async def test_addresses_follow_the_settings_and_a_freed_one_goes_to_a_waiting_s
     await admin.patch(SERVICES, 'a', {'spec': {'type': 'NodePort'}}, 'default')
     await expect(a='', b='127.1.0.1', classy='', foreign='127.2.0.1')
     assert not (await admin.get(SERVICES, 'a', 'default'))['status'].get('conditions')
+
+
+@pytest.mark.parametrize('has_agent', [True, False])
+async def test_beside_a_real_agent_a_port_of_another_program_is_refused_until_the_service_is_created_again(
+    admin, controllers, until, monkeypatch, has_agent
+):
+    async def is_served(name):
+        async def decided():
+            return get_condition(await admin.get(SERVICES, name, 'default'), CONDITION)
+
+        await until(decided)
+        return bool(entries_of(await admin.get(SERVICES, name, 'default')))
+
+    taken = {(8080, 'TCP')}
+    monkeypatch.setattr('kcore.ports.is_taken', lambda _address, *port: port in taken)
+    notes = {RESERVED_ANNOTATION: '127.0.0.1:10250'} if has_agent else {}
+    await admin.create(NODES, {'metadata': {'name': 'n', 'annotations': notes}})
+    await controllers('loadbalancer')
+    await admin.create(SERVICES, service('a', 8080))
+    assert await is_served('a') != has_agent
+    taken.clear()
+    await admin.create(SERVICES, service('b', 8081))
+    assert await is_served('b')
+    assert await is_served('a') != has_agent
+    await admin.delete(SERVICES, 'a', 'default')
+    await admin.create(SERVICES, service('a', 8080))
+    assert await is_served('a')

@@ -129,6 +129,28 @@ async def test_a_provisioner_is_asked_at_once_or_after_the_first_consumer_as_the
     await until(lambda: asked('l'))
 
 
+async def test_a_claim_waits_only_for_its_pods_that_are_neither_placed_nor_finished(admin, controllers, until):
+    async def messages() -> list[str]:
+        return [event['message'] for event in (await admin.list(EVENTS, 'default')).items]
+
+    lazy = {'metadata': {'name': 'lazy'}, 'provisioner': 'example.com/p', 'volumeBindingMode': 'WaitForFirstConsumer'}
+    await admin.create(STORAGECLASSES, lazy)
+    await admin.create(PERSISTENTVOLUMECLAIMS, claim('c', '1Gi', 'lazy'))
+    for name, used, node, phase in (
+        ('waiting', 'c', '', 'Pending'),
+        ('placed', 'c', 'n1', 'Pending'),
+        ('failed', 'c', '', 'Failed'),
+        ('succeeded', 'c', '', 'Succeeded'),
+        ('unrelated', 'other', '', 'Pending'),
+    ):
+        pod = user_of(name, used)
+        pod['spec']['nodeName'] = node
+        await admin.create(PODS, pod)
+        await admin.patch(PODS, name, {'status': {'phase': phase}}, 'default', subresource='status')
+    await controllers('persistentvolumeclaimbinder')
+    assert await until(messages) == ['waiting for pod waiting to be scheduled']
+
+
 async def test_a_local_volume_of_a_node_is_bound_before_the_pod_that_waits_for_it(
     plane, admin, background, controllers, until
 ):
