@@ -1,6 +1,8 @@
 """The real disk and network behind `Env`."""
 
 import asyncio
+import contextlib
+import errno
 import os
 import threading
 from pathlib import Path
@@ -219,6 +221,20 @@ async def test_a_taken_port_is_an_error_with_the_address_in_it() -> None:
     with pytest.raises(OSError, match=str(server.address[1])):
         await ENV.net.listen(asyncio.Protocol, '127.0.0.1', server.address[1])
     server.close()
+
+
+@pytest.mark.parametrize(('first', 'second'), [(True, True), (True, False), (False, True), (False, False)])
+async def test_a_port_is_bound_twice_only_if_both_share_it(first: bool, second: bool) -> None:
+    [holder] = await ENV.net.bind('127.0.0.1', 0, shared=first)
+    with contextlib.closing(holder):
+        try:
+            [other] = await ENV.net.bind(*holder.address, shared=second)
+        except OSError as e:
+            outcome = e.errno
+        else:
+            outcome = other.address
+            other.close()
+        assert outcome == (holder.address if first and second else errno.EADDRINUSE)
 
 
 def test_a_file_that_cannot_be_looked_at_is_not_taken_for_a_missing_one(tmp_path):

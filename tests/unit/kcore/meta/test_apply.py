@@ -1,5 +1,7 @@
 """Server-side apply: conflicts, taking fields over and letting them go."""
 
+from unittest.mock import Mock
+
 import orjson
 import pytest
 from hypothesis import given
@@ -180,6 +182,15 @@ def test_kubectl_takes_over_what_it_applied_client_side():
     live['metadata']['managedFields'] = record_update(None, live, SCHEMA, client_side, NOW)
     assert applied(live, thing({'replicas': 2}), kubectl)['spec']['replicas'] == 2
     assert apply(live, thing({'replicas': 2}), SCHEMA, A, NOW).conflicts
+
+
+@pytest.mark.parametrize(('name', 'replicas', 'reads'), [('kubectl', 2, 1), ('kubectl', 1, 0), ('b', 2, 0)])
+def test_the_last_applied_configuration_is_compared_only_for_a_conflict_of_kubectl(monkeypatch, name, replicas, reads):
+    live = applied(None, thing({'replicas': 1}))
+    untouched = Mock(wraps=lastapplied.untouched)
+    monkeypatch.setattr(lastapplied, 'untouched', untouched)
+    result = apply(live, thing({'replicas': replicas}), SCHEMA, Manager(name, 'Apply', 'v1'), NOW)
+    assert (bool(result.conflicts), untouched.call_count) == (replicas != 1, reads)
 
 
 _specs = st.fixed_dictionaries(

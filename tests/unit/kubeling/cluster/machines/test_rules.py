@@ -1,6 +1,7 @@
 """Which members vote, which releases run together, and which certificates are revoked."""
 
 from datetime import UTC, datetime, timedelta
+from unittest.mock import Mock
 
 import pytest
 
@@ -51,3 +52,16 @@ def test_a_removal_revokes_that_machine_but_not_a_later_one_of_its_name(user, gr
     now = datetime(2030, 1, 1, tzinfo=UTC)
     begins = now + timedelta(seconds=issued_s) - revocation.BACKDATE
     assert revocation.revoked(revocation.entries('km3', 'old', now), user, [group], begins) == revoked
+
+
+@pytest.mark.parametrize(
+    ('removed', 'node', 'revoked', 'reads'),
+    [('km3', 'km3', True, 1), ('km3', 'km4', False, 1), ('km3', '', False, 0), ('', 'km3', False, 0)],
+)
+def test_a_peers_certificate_is_read_only_if_a_machine_was_removed(monkeypatch, removed, node, revoked, reads):
+    listed = revocation.entries(removed, '', datetime(2030, 1, 1, tzinfo=UTC)) if removed else {}
+    subject = ((('organizationName', 'system:nodes'),), (('commonName', f'system:node:{node}'),))
+    certificate = {'subject': subject, 'notBefore': 'Dec 31 00:00:00 2029 GMT'} if node else None
+    judge = Mock(wraps=revocation.revoked)
+    monkeypatch.setattr(revocation, 'revoked', judge)
+    assert (revocation.revokes(listed, certificate), judge.call_count) == (revoked, reads)
