@@ -47,6 +47,22 @@ async def test_a_command_succeeds_only_if_its_outcome_has_arrived_and_its_output
     assert written == OUTPUT[:count]
 
 
+@pytest.mark.parametrize(('command', 'subresource'), [(['ls', '-l'], 'exec'), ([], 'attach')])
+async def test_a_command_is_executed_and_without_one_the_main_program_is_attached(command, subresource):
+    async def serve(request):
+        asked.append((request.path, request.query['container'], request.query.getall('command', [])))
+        socket = web.WebSocketResponse(protocols=PROTOCOLS)
+        await socket.prepare(request)
+        await socket.send_bytes(MESSAGES[-1])
+        return socket
+
+    asked = []
+    async with RawTestServer(serve) as server:
+        session = SimpleNamespace(http=Http(ClientConfig((f'http://127.0.0.1:{server.port}',)), ()))
+        assert await asyncio.to_thread(connect, session, POD, 'c', Streams(), command) == 0
+    assert asked == [(f'/api/v1/namespaces/default/pods/p/{subresource}', 'c', command)]
+
+
 async def test_a_command_is_reached_through_a_socks_proxy():
     async def serve(request):
         socket = web.WebSocketResponse(protocols=PROTOCOLS)

@@ -152,6 +152,14 @@ def test_small_files_are_sent_in_one_piece(tmp_path):
         assert len(sent.getnames()) == 50
 
 
+@pytest.mark.parametrize(('size', 'has_the_next'), [(CHUNK - 1024, True), (CHUNK - 512, False), (CHUNK, False)])
+def test_a_piece_ends_as_soon_as_it_is_full(tmp_path, size, has_the_next):
+    (tmp_path / 'a').write_bytes(bytes(size))  # after a header of 512 bytes
+    (tmp_path / 'b').write_bytes(b'')
+    piece = Packer(str(tmp_path), 'x').read()
+    assert len(piece) == 512 + size + 512 * has_the_next
+
+
 def test_a_symbolic_link_is_sent_as_a_link(target):
     with tarfile.open(fileobj=io.BytesIO(b''.join(iter(Packer(str(target), 'x').read, b'')))) as sent:
         assert Path(sent.getmember('x/to-file').linkname) == target.parent / 'outside' / 'kept'
