@@ -88,6 +88,23 @@ def test_tables_of_the_first_format_are_converted_whole_also_if_they_hold_megaby
         assert list(converted.scan(Table.META, b'', None)) == records
 
 
+@pytest.mark.parametrize('filled', [None, *Table])
+def test_tables_without_a_summary_or_an_applied_index_are_converted_only_if_they_are_empty(tmp_path: Path, filled):
+    with lmdb.open(str(tmp_path), max_dbs=len(Table), sync=False) as old:
+        tables = {table: old.open_db(table.name.lower().encode()) for table in Table}
+        if filled is not None:
+            with old.begin(write=True, db=tables[filled]) as txn:
+                txn.put(b'key', b'value')
+    if filled is None:
+        with contextlib.closing(LmdbBackend(tmp_path)) as converted:
+            assert [row for table in Table for row in converted.scan(table, b'', None)] == []
+    else:
+        before = (tmp_path / 'data.mdb').read_bytes()
+        with pytest.raises(Corrupt, match='the summary of the tables is missing'):
+            LmdbBackend(tmp_path).close()
+        assert (tmp_path / 'data.mdb').read_bytes() == before
+
+
 def owner_file(member: int, version: int = VERSION) -> bytes:
     text = b'%d in format %d, which is new' % (member, version)
     return b'%s [%08x]\n' % (text, zlib.crc32(text))

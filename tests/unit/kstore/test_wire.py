@@ -40,6 +40,25 @@ def test_a_hello_comes_back_as_it_was():
     assert wire.Hello.decode(wire.FrameReader().feed(hello.encode())[0]) == hello
 
 
+def hello_with(**fields: object) -> bytes:
+    usual = {'version': wire.VERSION, 'role': int(wire.Role.PEER), 'cluster': 99, 'member': 3}
+    return wire.pack([wire.MAGIC, *(usual | {'address': 'a:1', 'level': 2, 'proof': b'p'} | fields).values()])
+
+
+@pytest.mark.parametrize('field', ['role', 'cluster', 'member', 'level'])
+@pytest.mark.parametrize('value', ['1', 1.5, None, [1]])
+def test_a_hello_with_something_else_in_place_of_a_number_is_refused(field: str, value: object):
+    with pytest.raises(ProtocolError, match='malformed hello'):
+        wire.Hello.decode(hello_with(**{field: value}))
+
+
+@pytest.mark.parametrize(
+    ('fields', 'address', 'proof'), [({}, 'a:1', b'p'), ({'address': 1}, '', b'p'), ({'proof': 'p'}, 'a:1', b'')]
+)
+def test_an_address_or_a_proof_of_another_type_counts_as_absent(fields: dict, address: str, proof: bytes):
+    assert wire.Hello.decode(hello_with(**fields)) == wire.Hello(wire.Role.PEER, 99, 3, address, 2, proof)
+
+
 def test_a_length_over_the_limit_is_refused_before_its_bytes_arrive():
     reader = wire.FrameReader(limit=100)
     with pytest.raises(ProtocolError, match='over the limit of 100'):

@@ -47,6 +47,29 @@ def test_a_tree_of_any_height_is_read_as_it_was_written(count: int):
     assert reader.last_key(b'b') == (written[-1][0] if written else None)
 
 
+@pytest.mark.parametrize(
+    ('places', 'is_taken'),
+    [
+        ([(2, 0), (2, 1), (3, 0)], True),
+        ([(1, 0), (1, 2**32 - 1)], True),
+        ([(2, 0), (2, 0)], False),
+        ([(2, 1), (2, 0)], False),
+        ([(3, 0), (2, 1)], False),
+        ([(0, 1)], False),
+        ([(2, -1)], False),
+        ([(2, 2**32)], False),
+    ],
+)
+async def test_each_write_needs_a_place_after_that_of_the_one_before(places: list[tuple[int, int]], is_taken: bool):
+    versions = [(sub, KeyValue(b'k%d' % n, b'v', mod, mod, 1, 0)) for n, (mod, sub) in enumerate(places)]
+    filling = fill_engine(Engine(MemoryBackend()), StoreContents(3, 0, versions), 1)
+    if is_taken:
+        assert await filling == len(places)
+    else:
+        with pytest.raises(Corrupt, match=f'revision {places[-1][0]} is out of order or malformed'):
+            await filling
+
+
 async def test_a_file_with_any_damage_is_refused_or_gives_a_store_that_loads():
     rng = random.Random(30)
     whole = database(sample(60))
