@@ -72,3 +72,16 @@ def test_names_stay_right_beyond_the_reach_of_pointers():
     assert [rrset.to_text().lower() for rrset in (*found.answer, *found.additional)] == [
         f'{record.name}. 5 IN {record.type} {record.data}'.lower() for record in (*records, *extra)
     ]
+
+
+@pytest.mark.parametrize(
+    ('size', 'is_kept'), [(100, True), (messages.UDP_BYTES, True), (messages.UDP_BYTES + 1, False)]
+)
+def test_a_repeated_query_is_parsed_once_unless_it_is_too_long_to_keep(size, is_kept):
+    def padded(count):
+        return dns.message.make_query('a', 'A', id=1, options=[dns.edns.GenericOption(99, bytes(count))]).to_wire()
+
+    data = padded(size - len(padded(0)))
+    first = messages.parse(data)
+    assert (len(data), first.name) == (size, 'a')
+    assert (messages.parse(data) is first) == is_kept
