@@ -219,3 +219,13 @@ async def test_the_volumes_in_use_are_reported_again_when_the_store_may_have_gon
     await asyncio.sleep(10)
     await stop(sweeping)
     assert 'volumesInUse' not in (await node.client.get(NODES, 'n'))['status']
+
+
+async def test_the_draft_of_a_record_that_a_killed_agent_has_left_keeps_no_volume_in_use(node):
+    await node.publish('a')
+    [record] = (node.directory / 'csi').iterdir()
+    record.copy(record.with_name(f'.{record.name}.1.tmp'))
+    await node.publish('b')
+    await node.csi.unpublish('a')
+    node.start_agent()
+    assert [len(node.csi.of_pod(uid)) for uid in 'ab'] == [0, 1]
