@@ -4,6 +4,9 @@ import pytest
 
 from kapi.schemas import schema_for
 from kcore.meta.gvk import PODS
+from knode.migrations import unrecorded_user_ids
+from knode.node.config import NodeConfig
+from knode.node.linux.userns import UserIdMode
 from knode.pods.checkpoint import Checkpoint
 from knode.pods.model import PodView
 from knode.pods.plan import decide_actions
@@ -51,3 +54,20 @@ def test_the_records_of_an_older_release_survive_a_round_trip(records):
 def test_a_record_keeps_a_message_that_is_not_utf_8(records):
     message = b'/bin/caf\xe9: not found'.decode(errors='surrogateescape')
     assert ContainerRecord.from_json(records[0].to_json() | {'message': message}).message == message
+
+
+@pytest.mark.parametrize(
+    ('folders', 'found'),
+    [
+        ([], None),
+        (['layers-other'], None),
+        ([f'layers-{UserIdMode.SINGLE}'], UserIdMode.SINGLE),
+        ([f'layers-{UserIdMode.TRACED}'], UserIdMode.TRACED),
+        ([f'layers-{UserIdMode.SINGLE}', f'layers-{UserIdMode.RANGE}'], UserIdMode.RANGE),
+    ],
+)
+def test_the_folders_of_layers_tell_the_user_ids_of_data_without_a_record(tmp_path, folders, found):
+    config = NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path)
+    for name in folders:
+        (config.layer_store / name).mkdir(parents=True)
+    assert unrecorded_user_ids(config) is found

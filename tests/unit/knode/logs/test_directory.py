@@ -65,3 +65,19 @@ def test_a_pod_that_may_write_to_the_machines_logs_gets_that_directory_itself(tm
     sources = {mount.target: mount.source for mount in step._logs(Mount('', '/log'), str(machine))}
     assert sources == {'/log': str(machine), **{f'/log/{name}': f'{logs.root}/{name}' for name in os.listdir(machine)}}
     assert len(sources) == 3
+
+
+def test_only_the_machines_files_and_folders_get_a_mount_point_of_their_kind(tmp_path):
+    logs = opened(tmp_path)[0]
+    machine = tmp_path / 'machine'
+    for name in ('apt', 'pods'):
+        (machine / name).mkdir(parents=True)
+    (machine / 'syslog').touch()
+    os.mkfifo(machine / 'pipe')
+    for name, target in {'to-folder': 'apt', 'to-file': 'syslog', 'dangling': 'none'}.items():
+        (machine / name).symlink_to(target)
+    shown = {name: (logs.root / name).is_dir() for name in logs.stand_in(machine)}
+    assert shown == {'apt': True, 'syslog': False, 'to-folder': True, 'to-file': False}
+    assert set(os.listdir(logs.root)) == {*shown, 'containers', 'pods'}
+    for name in shown:  # pytest cannot remove a folder of mode 0
+        (logs.root / name).chmod(0o700)

@@ -110,3 +110,13 @@ def test_a_node_whose_pods_have_a_group_elsewhere_ignores_the_limits_of_its_agen
     monkeypatch.setattr('knode.node.hierarchies.of_this_process', lambda _: found)
     read = allowance.of_node.__wrapped__
     assert [read(root).memory_bytes for root in ('', '/pods', '/job/pods')] == [GIB, 8 * GIB, GIB]
+
+
+@pytest.mark.parametrize('given', [{}, {'cpu': '7'}, {'memory': '3Gi'}, {'ephemeral_storage': '5Gi'}], ids=str)
+def test_a_capacity_in_the_settings_replaces_only_that_measured_one(inside, env, tmp_path, monkeypatch, given):
+    allowed = inside(LIMITED[True])
+    monkeypatch.setattr(allowance, 'of_node', lambda _: allowed)
+    monkeypatch.setattr(psutil, 'disk_usage', lambda _: SimpleNamespace(total=2048))
+    described = describe_machine(NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path, **given), env)
+    offered = {'cpu': described.cpu, 'memory': described.memory, 'ephemeral_storage': described.storage}
+    assert offered == {'cpu': '1500m', 'memory': '1048576Ki', 'ephemeral_storage': '2Ki'} | given
