@@ -47,7 +47,7 @@ class Authority:
         self, folder: Path, env: Env, *, name: str = 'ca', common_name: str = 'kubernetes', group: str = ''
     ) -> None:
         """group: a group that is added to every issued certificate."""
-        self._groups = (group,) if group else ()
+        self._group = group
         self._folder = folder
         self._env = env
         self.file = folder / f'{name}.crt'
@@ -116,13 +116,16 @@ class Authority:
         disk.replace(self._bridge_file, _pem(bridge), mode=0o644)
         disk.replace(self.file, _pem(root) + self.certificate_pem, mode=0o644)
         disk.replace(self._key_file, key_pem(key))  # last: the key says which of the authorities signs
-        return Authority(self._folder, self._env, name=self.file.stem, common_name=self._common_name)
+        return self._reopened()
 
     def forget(self) -> Authority:
         """Trust only the newest authority from now on."""
         self._env.disk.replace(self.file, _pem(self._certificate), mode=0o644)
         self._env.disk.remove(self._bridge_file)
-        return Authority(self._folder, self._env, name=self.file.stem, common_name=self._common_name)
+        return self._reopened()
+
+    def _reopened(self) -> Authority:
+        return Authority(self._folder, self._env, name=self.file.stem, common_name=self._common_name, group=self._group)
 
     def _create(self, common_name: str) -> None:
         key = new_key()
@@ -179,7 +182,8 @@ class Authority:
 
     def ensure(self, leaf: Leaf, *, anew: bool = False) -> tuple[Path, Path]:
         """Certificate and key files of `leaf`, made now unless good ones exist and `anew` does not say otherwise."""
-        leaf = replace(leaf, groups=(*leaf.groups, *self._groups))
+        if self._group:
+            leaf = replace(leaf, groups=(*leaf.groups, self._group))
         certificate = self._folder / f'{leaf.name}.crt'
         key = self._folder / f'{leaf.name}.key'
         if anew or not self._good(certificate, key, leaf):

@@ -5,13 +5,16 @@ import contextlib
 import io
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
+from cryptography import x509
 
 from kclient.blocking.jointokens import ROSTER_ENTRY
 from kclient.errors import Unauthorized
+from kcore.contracts import revocation
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import greeting, overview, rotation, sealing, service
 from kubeling.cluster.machines.duties import ServerDuties
@@ -20,6 +23,7 @@ from kubeling.cluster.machines.plan import ServerPlan
 from kubeling.cluster.machines.roster import Roster, verified
 from kubeling.cluster.machines.settings import applied
 from kubeling.cluster.pki.certificates import Authority
+from kubeling.cluster.plan import ADMIN, FRONT_PROXY, STORE_CLIENT
 from kubeling.cluster.settings.components import ENTRY_POINTS
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import override
@@ -59,6 +63,37 @@ def test_a_running_server_renews_its_certificates(layout, env, days):
     env.clock.now += timedelta(days=days)
     duties.renew(roster)
     assert ServerPlan(layout, env).certified()[1] > env.clock.now + timedelta(days=360)
+
+
+@pytest.mark.parametrize(
+    'issue',
+    [ServerPlan.prepare, ServerPlan.reissue, partial(ServerPlan.rotate, authorities=True), ServerPlan.forget_old],
+    ids=['prepare', 'reissue', 'rotate', 'forget'],
+)
+def test_the_removal_of_a_server_revokes_its_certificates_of_every_authority(layout, env, issue):
+    def revoked_with(machine, uid):
+        listed = revocation.entries(machine, uid, env.clock.wall())
+        return {
+            name
+            for name, leaf in leaves.items()
+            if revocation.revoked(
+                listed,
+                leaf.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)[0].value,
+                [group.value for group in leaf.subject.get_attributes_for_oid(x509.NameOID.ORGANIZATION_NAME)],
+                leaf.not_valid_before_utc,
+            )
+        }
+
+    issue(ServerPlan(layout, env))
+    found = {path.stem: x509.load_pem_x509_certificate(path.read_bytes()) for path in layout.pki.glob('*.crt')}
+    leaves = {
+        name: certificate
+        for name, certificate in found.items()
+        if not certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+    }
+    assert leaves.keys() >= {ADMIN.name, FRONT_PROXY.name, STORE_CLIENT.name}
+    assert revoked_with(layout.machine, layout.uid) == leaves.keys()
+    assert revoked_with('km2', 'another-uid') == set()
 
 
 def test_a_rotation_distributes_each_key_before_it_is_used(layout, env):
