@@ -31,7 +31,7 @@ names.bind(('127.0.0.53', 53))
 threading.Thread(target=resolve, args=[names], daemon=True).start()
 for address in ('127.0.0.1', 8001), ('198.51.100.1', 8002):
     threading.Thread(target=HTTPServer(address, Page).serve_forever, daemon=True).start()
-sys.exit(subprocess.call(sys.argv[2:]))
+sys.exit(subprocess.call(sys.argv[2:], start_new_session=True))  # a stray signal to its group must spare pytest
 """
 DOCKERFILE = """FROM base
 COPY --chmod=755 busybox /bin/
