@@ -6,6 +6,7 @@ import shutil
 from types import SimpleNamespace
 
 import psutil
+import pytest
 
 from kcore.env import Env
 from kubeling.cluster.directory import processes, supervisors
@@ -37,3 +38,19 @@ def test_a_process_is_recognised_on_macos_after_the_clock_was_set(monkeypatch):
         monkeypatch.setattr(psutil.Process, 'create_time', lambda self: created + 2)
     assert processes.identified(identity) == psutil.Process()
     assert processes.identified(json.dumps(of_another).encode()) is None
+
+
+@pytest.mark.parametrize('name', ['supervisor', 'server-2'])
+def test_a_supervisor_on_macos_is_ending_once_it_has_announced_its_own_stop(tmp_path, monkeypatch, name):
+    monkeypatch.setattr(supervisors, 'sys', SimpleNamespace(platform='darwin'))
+    monkeypatch.setenv('XDG_DATA_HOME', str(tmp_path / 'share'))
+    layout = Layout(tmp_path / 'data')
+    note = layout.data / 'run' / f'stopping-{name}'
+    note.parent.mkdir(parents=True)
+    with supervisors.post(layout, name, ENV):
+        assert supervisors.ending(layout, ENV) == []
+        note.write_bytes(processes.pid_file_content(os.getppid(), note))  # as of an earlier supervisor
+        assert supervisors.ending(layout, ENV) == []
+        supervisors.announce_stop(layout, ENV)
+        assert supervisors.ending(layout, ENV) == [psutil.Process()]
+    assert supervisors.ending(layout, ENV) == []

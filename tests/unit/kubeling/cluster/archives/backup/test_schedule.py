@@ -214,6 +214,8 @@ def test_a_backup_whose_process_has_died_is_reported(layout, env):
             entries.running = True
         assert not Journal.load(layout, env).error
     assert 'was interrupted' in Journal.load(layout, env).error
+    with backup_journal.run_lock(layout, shared=True):  # another reader is no running backup
+        assert 'was interrupted' in Journal.load(layout, env).error
 
 
 @pytest.mark.parametrize(
