@@ -91,9 +91,11 @@ def _tear(path: Path, synced: int, rng: random.Random) -> int:
     """Damage a file's unsynced end, by truncating it or zeroing random sectors, and return that end's size."""
     with path.open('r+b') as file:
         end = synced + len(os.pread(file.fileno(), max(0, path.stat().st_size - synced), synced).rstrip(b'\0'))
-        if end > synced and rng.random() < 0.5:
+        if end == synced:
+            return 0
+        if rng.random() < 0.5:
             file.truncate(rng.choice([synced, rng.randint(synced, end)]))
-        elif end > synced:
+        else:
             for sector in range(synced - synced % SECTOR, end, SECTOR):
                 start = max(sector, synced)
                 if rng.random() < 0.6:
