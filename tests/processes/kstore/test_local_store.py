@@ -1,6 +1,7 @@
 """`LocalStore`: its faults take effect, its check finds planted bugs, and it leaves nothing behind."""
 
 import asyncio
+import math
 import re
 import shutil
 import subprocess
@@ -10,6 +11,7 @@ import time
 import psutil
 import pytest
 
+from kubeling.cluster.directory.processes import wait_for_exit
 from kubeling.store import (
     Env,
     LocalStore,
@@ -164,6 +166,9 @@ def test_mistakes_are_refused_with_their_cause(tmp_path):
             (lambda: store.cut(1, direction='up'), "'both', 'in' or 'out'"),
             (lambda: store.slow(1), 'a positive number'),
             (lambda: store.slow(1, sync_s='1s'), 'a positive number'),
+            (lambda: store.slow(1, sync_s=1, delay_s=-1), 'a positive number'),
+            (lambda: store.slow(1, sync_s=math.inf), 'a positive number'),
+            (lambda: store.slow(1, bits_per_s=math.nan), 'a positive number'),
             (lambda: store.plot(tmp_path / 'run.pdf'), r'\.svg or \.png'),
             (store.check, 'no call was recorded'),
             (unstarted.__enter__, 'only once'),
@@ -186,7 +191,7 @@ def test_a_member_that_ends_by_itself_is_reported():
         with LocalStore(1):
             [member] = members_of()
             member.kill()
-            until_sync(lambda: member.status() == psutil.STATUS_ZOMBIE)
+            assert wait_for_exit([member], 60) == []
 
     with pytest.raises(MemberDied, match='member 1 ended by itself with -9'):
         lose_a_member()
