@@ -14,6 +14,8 @@
   text: '^step: .*Recreate.*\n(.*\n)*(real: ReplicaSet .* spec.replicas=.*\n){2}(ours: (?!ReplicaSet .* spec.replicas=).*\n?)+\Z'
 - row: A `Recreate` rollout goes on beside a finished pod
   text: '^step: .*Recreate.*\n(step: .*\n)*(both: Pod .*=(Failed|Succeeded) .*\n)+(both: ReplicaSet .*\n)+real: Deployment .*\nours: Deployment .* updatedReplicas'
+- row: A paused Deployment keeps the old ReplicaSet
+  text: '^step: .*revisionHistoryLimit.: 0.*\n(step: .*\n)*(both: Pod .*\n)*real: Deployment .*Paused.*\n(real: Pod .*deleting=true\n)*ours: Deployment .*\n(ours: Pod .*\n)*ours: ReplicaSet .* spec.replicas=.*\Z'
 # Two pods fail in one step, and ours replaces the first before it sees the second.
 - row: A Job follows its pods at once
   text: '^step: .*advance.*\n(both: .*\n)*real: Job .*BackoffLimit.*\nours: Job .*BackoffLimit.*(\nours: Pod .*=Pending .*deleting=true)+\Z'
