@@ -16,7 +16,7 @@ pytestmark = pytest.mark.needs('linux')
 
 POD = '127.64.0.9'
 ANY = '0.0.0.0'
-STRANGER, DESCENDANT, OF_POD, ENDED = range(2**30, 2**30 + 4)
+STRANGER, ITSELF, DESCENDANT, OF_POD, ENDED = range(2**30, 2**30 + 5)
 
 
 class Address(NamedTuple):
@@ -28,7 +28,7 @@ class Process:
     def __init__(self, pid):
         if pid == ENDED:
             raise psutil.NoSuchProcess(pid)
-        self.pid = pid
+        self.pid = os.getpid() if pid == ITSELF else pid
 
     def parents(self):
         return [Process(os.getpid())] if self.pid == DESCENDANT else []
@@ -90,7 +90,7 @@ def test_another_program_is_refused_only_at_the_addresses_of_clusters(is_refused
         ({ANY: None}, True),
         ({ANY: ENDED}, True),
         ({ANY: STRANGER, '127.64.0.10': OF_POD}, True),
-        ({ANY: os.getpid()}, False),
+        ({ANY: ITSELF}, False),
         ({ANY: DESCENDANT}, False),
         ({ANY: OF_POD}, False),
         ({ANY: STRANGER, POD: None}, False),
