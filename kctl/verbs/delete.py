@@ -13,7 +13,7 @@ from kcore.meta.objects import Obj
 from kcore.terminal import heed_hangup
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
-from kctl.verbs.lib.targets import Target, objects
+from kctl.verbs.lib.targets import Target, objects, refuse_names
 from kctl.verbs.lib.writing import DRY_RUN, SUFFIXES
 from kubeling.text.durations import parse_seconds
 
@@ -58,6 +58,8 @@ def command(session: Session, **options: Any) -> None:
         raise CommandError(f"unexpected -o output mode: {options['output']}. We only support '-o name'")
     deadline = parse_seconds(options['timeout'])
     body = _options(options)
+    if options['all_']:  # most other verbs ignore --all beside names
+        refuse_names(options['args'])
     targets = [target for target, _ in objects(session, options, read=False)]
     if session.flags.namespace and not options['all_namespaces'] and any(not t.namespace for t in targets):
         warn('Warning: deleting cluster-scoped resources, not scoped to the provided namespace')

@@ -14,7 +14,7 @@ from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, spec_of
 from kctl.verbs.lib import flags, values, writing
 from kctl.verbs.lib.session import Session, Verb, with_session
-from kctl.verbs.lib.targets import objects
+from kctl.verbs.lib.targets import objects, refuse_names
 
 EFFECTS = ('NoSchedule', 'PreferNoSchedule', 'NoExecute')
 
@@ -62,6 +62,8 @@ def _node_arguments(session: Session, args: Sequence[str], options: dict[str, An
         raise CommandError("setting 'all' parameter with a non empty selector is prohibited")
     if not (options['all_'] or options['selector'] or args[1:]):
         raise CommandError("at least one resource name must be specified since 'all' parameter is not set")
+    if options['all_']:  # kubectl ignores the names, and taints every node
+        refuse_names(args)
     return ['nodes', *args[1:]]
 
 

@@ -110,16 +110,20 @@ def choose(session: Session, options: Options, *, bare: bool = False) -> Sequenc
             raise CommandError(NO_NAME)
         everywhere = options.get('all_namespaces')
         return [Selection(k, None if everywhere else session.namespace_for(k), labels, fields) for k in kinds]
-    if selects:
-        raise CommandError(
-            'selectors and the all flag cannot be used when passing resource/name arguments'
-            if slashed
-            else 'name cannot be provided when a selector is specified'
-        )
+    if labels or fields:
+        refuse_names(args)
     pairs = [_slashed(session, arg) for arg in args] if slashed else [(k, n) for k in kinds for n in args[1:]]
     if options.get('all_namespaces') and any(known.resource.namespaced for known, _ in pairs):
         raise CommandError('a resource cannot be retrieved by name across all namespaces')
     return [Target(known, name, session.namespace_for(known)) for known, name in pairs]
+
+
+def refuse_names(args: Sequence[str]) -> None:
+    """Raise CommandError if the arguments name objects, and not only their types."""
+    if any('/' in arg for arg in args):
+        raise CommandError('selectors and the all flag cannot be used when passing resource/name arguments')
+    if len(args) > 1:
+        raise CommandError('name cannot be provided when a selector is specified')
 
 
 def objects(session: Session, options: Options, *, bare: bool = False, read: bool = True) -> list[tuple[Target, Obj]]:
