@@ -199,6 +199,8 @@ class LiveLoop(SimLoop):
         if not self.modes['real'] and outside.stops_time():
             self._poll(REACTION_S)
             return
+        if self._ready:  # a thread has delivered its result and ended since the turn began
+            return
         self._busy_turns = 0
         if self._idlers:
             self._wake_idlers()

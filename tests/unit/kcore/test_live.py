@@ -73,6 +73,22 @@ def test_virtual_time_runs_for_a_waiting_thread_but_not_at_a_breakpoint(monkeypa
     assert 0.05 <= seen[0] == seen[1]
 
 
+def test_the_result_of_a_thread_that_ends_just_as_the_loop_looks_at_it_comes_before_any_timer():
+    async def main(loop):
+        result = loop.create_future()
+
+        def is_running():
+            loop.call_soon_threadsafe(result.set_result, None)
+            return False
+
+        before = loop.time()
+        loop.outside.add_job(is_running)
+        await result
+        return loop.time() - before
+
+    assert run(main) == 0
+
+
 def test_a_timeout_ends_a_task_that_never_waits():
     async def main(_):
         async with asyncio.timeout(1):
