@@ -385,7 +385,7 @@ def test_clones_of_all_three_servers_are_refused(clusters):
     with clusters.of(servers=3) as c:
         copies = [c.clone(server) for server in c.servers]
         for copy in copies:
-            c.start(copy, 'kctl', 'server')
+            c.start_clone(copy, 'server')
         for copy in copies:
             assert 'counts as a copy' in c.last_words(copy)
             copy.kill()
@@ -447,7 +447,7 @@ def test_an_agent_joins_again_from_an_image_from_before_a_rotation(clusters):
 def test_a_clone_is_refused_while_its_original_runs(clusters, role):
     with clusters.of(servers=1) as c:
         copy = c.clone(c.agent if role == 'agent' else c.servers[0])
-        c.start(copy, 'kctl', role)
+        c.start_clone(copy, role)
         assert 'counts as a copy' in c.last_words(copy)
         copy.kill()
 

@@ -134,6 +134,10 @@ class DiskLab(LabCluster):
         subprocess.run(['cp', '-a', self.image(machine).folder, copy.home], check=True)
         return copy
 
+    def start_clone(self, copy, role):
+        """Start a clone. Its home has another path, unlike a real one's, so its directory must be named."""
+        self.start(copy, 'kctl', role, '--data-dir', '.kubeling-agent' if role == 'agent' else '.kubeling')
+
     def write(self):
         """Create a ConfigMap, which must survive if that is acknowledged."""
         self._count += 1
