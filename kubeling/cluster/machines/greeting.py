@@ -74,10 +74,14 @@ class Greeting:
                             and condition_is(node, 'Ready')
                             and annotations_of(node).get(KEYS_ANNOTATION) == roster.keys
                             and (name in roster.servers) == self._layout.is_server
+                            and not await self._shortages()  # a full store takes the lease, but no status
                         ):
                             return True
                     await asyncio.sleep(POLL_S)
         return False
+
+    async def _shortages(self) -> list[str]:
+        return await space.shortages(self._layout, self._env) if self._layout.is_server else []
 
     async def _delay(self, client: Client) -> str:
         lay = self._layout
@@ -90,7 +94,7 @@ class Greeting:
         refusal = found.refusal()
         if refusal:
             return refusal
-        shortages = await space.shortages(lay, self._env) if lay.is_server else []
+        shortages = await self._shortages()
         if shortages:
             return '\n'.join(shortages)
         if found.apis:
