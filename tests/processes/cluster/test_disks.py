@@ -568,6 +568,7 @@ def test_a_server_at_its_quota_names_both_remedies_and_is_ready_after_deletions(
         with c.api(km1) as api, pytest.raises(ApiError, match=r'space|quota'):
             until('a refusal', lambda: not api.call('POST', CONFIGMAPS, body=large))
         c.stop(km1)
+        c.env['KSTORE_QUOTA_MB'] = '6'  # after a restart, the tables can be a little below the first quota
         c.switch_on(km1)
         said = c.terminal(km1, 'the alarm NOSPACE', 'kctl delete KIND NAME', 'again with KSTORE_QUOTA_MB=')
         assert ' is ready.' not in said
