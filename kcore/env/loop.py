@@ -1,5 +1,6 @@
-"""The event loop of real processes: uvloop, kept from closing a descriptor twice."""
+"""The event loop of real processes: uvloop, kept from leaking a descriptor or closing it twice."""
 
+import asyncio
 import socket
 from collections.abc import Callable, Coroutine
 from typing import Any
@@ -21,6 +22,12 @@ def _handing_over[**P, T](connect: Callable[P, Coroutine[Any, Any, T]]) -> Calla
     return connect_and_detach
 
 
+def _close_unwanted(opening: asyncio.Task[tuple[asyncio.DatagramTransport, Any]]) -> None:
+    if not opening.cancelled() and opening.exception() is None:
+        transport, _ = opening.result()
+        transport.close()
+
+
 class Loop(uvloop.Loop):
     """uvloop's loop, on which a socket gives up its descriptor to the connection that is made of it.
 
@@ -33,3 +40,12 @@ class Loop(uvloop.Loop):
     # The stubs of uvloop, whose signatures these keep, lack some parameters that asyncio has.
     create_connection = _handing_over(uvloop.Loop.create_connection)  # type: ignore[assignment]
     create_unix_connection = _handing_over(uvloop.Loop.create_unix_connection)  # type: ignore[assignment]
+
+    async def create_datagram_endpoint(self, *args: Any, **options: Any) -> tuple[asyncio.DatagramTransport, Any]:
+        """As asyncio's. If the caller is cancelled, uvloop 0.23 leaves the transport open, and it is never freed."""
+        opening = self.create_task(super().create_datagram_endpoint(*args, **options))
+        try:
+            return await asyncio.shield(opening)
+        except asyncio.CancelledError:
+            opening.add_done_callback(_close_unwanted)
+            raise

@@ -1,6 +1,7 @@
-"""The event loop of real processes closes the descriptor of a connection exactly once."""
+"""The event loop of real processes closes the descriptor of a transport exactly once."""
 
 import asyncio
+import contextlib
 import os
 import select
 import socket
@@ -10,6 +11,8 @@ import pytest
 
 from kcore.env.loop import Loop
 from kcore.network.trust import foreign_client
+from kcore.tasks import stop
+from scripts.lab.waiting import until
 
 PATIENCE_S = 30
 
@@ -73,3 +76,19 @@ def test_a_unix_connection_that_ends_as_it_is_made_takes_the_descriptor_along(ru
         assert client.detach() == -1, 'the socket would close the number again'
         server.settimeout(PATIENCE_S)
         assert server.recv(1) == b''
+
+
+@pytest.mark.parametrize('turns', [1, 2, 3])
+async def test_a_datagram_endpoint_is_closed_if_its_opening_is_cancelled(turns):
+    async def serve(sock):
+        transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(asyncio.DatagramProtocol, sock=sock)
+        with contextlib.closing(transport):
+            await asyncio.Event().wait()
+
+    sock = socket.socket(type=socket.SOCK_DGRAM)
+    serving = asyncio.create_task(serve(sock))
+    for _ in range(turns):
+        await asyncio.sleep(0)
+    await stop(serving)
+
+    await until(lambda: sock.fileno() == -1)
