@@ -4,7 +4,7 @@ import asyncio
 import socket
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, NoReturn
+from typing import NoReturn
 
 from kcore.env.net import connect_or_close
 from kcore.ip import family_of
@@ -24,6 +24,7 @@ PROBE_S = 1.0
 PROBE = bytes.fromhex('4b4c 0100 0001 0000 0000 0000 00 0002 0001')
 """A recursive query for the name servers of the root zone, with which CoreDNS checks health too."""
 HEAD_BYTES = 12
+DATAGRAM_BYTES_MAX = 65_535
 FAILURES = (OSError, asyncio.IncompleteReadError)
 
 Connect = Callable[[str, int, socket.SocketKind], Awaitable[socket.socket]]
@@ -112,33 +113,15 @@ class DnsForwarder:
         del self._doubted[upstream]
 
 
-class _Asking(asyncio.DatagramProtocol):
-    """Waits for the answer to one query over UDP."""
-
-    def __init__(self, query: bytes) -> None:
-        self._query = query
-        self.answer: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()
-
-    def connection_made(self, transport: Any) -> None:
-        transport.sendto(self._query)
-
-    def datagram_received(self, data: bytes, addr: Any) -> None:
-        """Accept the server's answer if it has the query's id. Only that server can reach the connected socket."""
-        if len(data) >= HEAD_BYTES and data[:2] == self._query[:2] and not self.answer.done():
-            self.answer.set_result(data)
-
-    def error_received(self, exc: Exception) -> None:
-        if not self.answer.done():
-            self.answer.set_exception(exc)
-
-
 async def _over_udp(sock: socket.socket, query: bytes) -> bytes:
+    """The first answer that has the query's id. Only the server can reach the connected socket."""
     loop = asyncio.get_running_loop()
-    transport, asking = await loop.create_datagram_endpoint(lambda: _Asking(query), sock=sock)
-    try:
-        return await asking.answer
-    finally:
-        transport.close()
+    with sock:
+        sock.send(query)
+        while True:
+            answer = await loop.sock_recv(sock, DATAGRAM_BYTES_MAX)
+            if len(answer) >= HEAD_BYTES and answer[:2] == query[:2]:
+                return answer
 
 
 async def _over_tcp(sock: socket.socket, query: bytes) -> bytes:

@@ -234,6 +234,24 @@ async def test_external_names_are_forwarded_over_udp_and_tcp(world):
     assert sorted(a for answer in both for a in addresses(answer)) == ['127.96.0.5', '93.184.216.34']
 
 
+@pytest.mark.parametrize('turns', range(1, 7))
+async def test_a_forwarded_query_that_is_cancelled_at_any_moment_closes_its_socket(world, turns):
+    world.outside.silent = True
+    sock = socket.socket(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+
+    async def connect(host, port, kind):
+        sock.connect((host, port))
+        return sock
+
+    query = dns.message.make_query('example.com', 'A').to_wire()
+    asking = start_detached('query', DnsForwarder(list, connect).ask(query, stream=False, servers=world.servers))
+    for _ in range(turns):
+        await asyncio.sleep(0)
+    await stop(asking)
+
+    assert sock.fileno() == -1
+
+
 async def test_an_external_cname_is_resolved_or_returned_alone_if_no_server_answers(world):
     answer = await ask('out.ns.svc.cluster.local')
     assert [s.to_text() for s in answer.answer] == [
