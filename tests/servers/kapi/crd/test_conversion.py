@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import ssl
+import threading
 from collections.abc import AsyncIterator
 from types import SimpleNamespace
 from typing import Any
@@ -11,6 +12,7 @@ import orjson
 import pytest
 from aiohttp import web
 
+from kapi.crd.webhook import converted_objects
 from kapi.storage.codec import encode
 from kapi.storage.urls import open_storage
 from tests.support.wire import awkward_json
@@ -167,6 +169,26 @@ async def test_a_list_of_many_bytes_is_converted_in_several_calls(custom, define
     webhook.asked.clear()
     assert [item['port'] for item in (await custom.api.get(V2)).json['items']] == [*'abcde']
     assert webhook.asked == [2, 2, 1]
+
+
+@pytest.mark.parametrize(('added_bytes', 'is_on_the_loop'), [(900_000, True), (1_100_000, False)])
+async def test_only_a_long_response_is_checked_in_a_thread(
+    custom, define, webhook, monkeypatch, *, added_bytes, is_on_the_loop
+):
+    await custom.declare(two_versions(define(), webhook))
+    body = {'apiVersion': 'stable.example.com/v1', 'kind': 'CronTab', 'metadata': {'name': 'a'}, 'hostAndPort': 'h:1'}
+    assert (await custom.api.post(V1, body)).status == 201
+    threads = []
+
+    def noting_its_thread(review, response):
+        threads.append(threading.current_thread())
+        return converted_objects(review, response)
+
+    monkeypatch.setattr('kapi.crd.webhook.converted_objects', noting_its_thread)
+    webhook.fields = {'pruned': 'x' * added_bytes}
+
+    assert (await custom.api.get(f'{V2}/a')).json['port'] == '1'
+    assert [thread is threading.current_thread() for thread in threads] == [is_on_the_loop]
 
 
 async def test_a_watch_and_a_field_selector_see_the_converted_object(custom: Any, define: Any, webhook: Any) -> None:
