@@ -83,7 +83,7 @@ async def test_a_tenant_gets_exactly_the_access_that_the_security_table_lists(si
 @pytest.mark.needs('userns')
 async def test_a_cluster_that_refuses_programs_runs_the_example_and_confined_stand_ins(site):
     site.cluster.up('--stores', '1', '--nodes', '1', '--machine-programs', 'refuse')
-    site.cluster.kctl('apply', '-f', 'kubeling/cluster/examples/hello.yaml')
+    site.cluster.kctl('apply', '-f', str(ROOT / 'examples' / 'hello.yaml'))
     rows = ['a `host:` image', 'a stand-in']
     async with tenant(site, 'privileged') as t:
         assert [await verdict(row, t) for row in rows] == ['refused', 'confined']
