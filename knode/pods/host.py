@@ -77,8 +77,8 @@ class Objects(Protocol):
     async def pod_security_level(self, pod: Obj) -> str:
         """The level that the API server enforces for a pod. Raises kclient errors."""
 
-    async def select(self, resource: Resource, fields: str, labels: str) -> list[Obj]:
-        """List the objects that match a field selector and a label selector. Raises kclient errors."""
+    async def read_all(self, resource: Resource) -> list[Obj]:
+        """List all objects of a resource. Raises kclient errors."""
 
     async def create(self, resource: Resource, obj: Obj) -> Obj:
         """Create an object in the API. Raises kclient errors."""

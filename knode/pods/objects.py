@@ -64,8 +64,8 @@ class ApiObjects:
         level, *exempt = response.headers[POD_SECURITY_HEADER].split()
         return 'privileged' if spec_of(pod).get('runtimeClassName') in exempt else level
 
-    async def select(self, resource: Resource, fields: str, labels: str) -> list[Obj]:
-        return (await self._client.list(resource, field_selector=fields, label_selector=labels)).items
+    async def read_all(self, resource: Resource) -> list[Obj]:
+        return (await self._client.list(resource)).items
 
     async def create(self, resource: Resource, obj: Obj) -> Obj:
         return await self._client.create(resource, obj)

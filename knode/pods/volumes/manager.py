@@ -10,7 +10,7 @@ cannot reach them.
 
 import asyncio
 import contextlib
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import NoReturn
 
@@ -62,6 +62,8 @@ class Volumes:
         self._writing = asyncio.Lock()
         self._read: dict[Ref, Obj | None] = {}
         """The metadata and mutability of each mounted object; None for an object that does not exist."""
+        self._listed: dict[Resource, list[Obj]] = {}
+        """The lists that the current pass over the volumes has read."""
         self._tokens = Tokens(host)
         self._certificates = PodCertificates(host, self._on_certificate)
         self._unwritten: dict[Path, Callable[[Path], object]] = {}
@@ -86,8 +88,7 @@ class Volumes:
         devices = volumes_used_as(pod, 'volumeDevices')
         await self._leave_view()  # it may still hold the disks and the memory of the previous sandbox
         await self._update_view()  # a host path may lie in it
-        async with self._writing:
-            self._nested = nesting.mount_points(pod['spec'])
+        async with self._setting_up(pod):
             for volume in pod['spec'].get('volumes') or ():
                 name = volume['name']
                 try:
@@ -205,9 +206,21 @@ class Volumes:
         else:
             self._wake()
 
-    async def _select(self, resource: Resource, fields: str, labels: str) -> list[Obj]:
+    @contextlib.asynccontextmanager
+    async def _setting_up(self, pod: Obj) -> AsyncIterator[None]:
+        """The scope of one pass over the pod's volumes."""
+        async with self._writing:
+            self._nested = nesting.mount_points(pod['spec'])
+            try:
+                yield
+            finally:
+                self._listed.clear()
+
+    async def _fetch_all(self, resource: Resource) -> list[Obj]:
         self._read[resource, '', ''] = None
-        return await self._host.objects.select(resource, fields, labels)
+        if resource not in self._listed:
+            self._listed[resource] = await self._host.objects.read_all(resource)
+        return self._listed[resource]
 
     async def _fetch(self, resource: Resource, name: str, namespace: str) -> Obj | None:
         found = await self._host.objects.read(resource, name, namespace)
@@ -222,7 +235,7 @@ class Volumes:
             pod,
             spec,
             self._fetch,
-            self._select,
+            self._fetch_all,
             self._tokens,
             self._certificates,
             self._unwritten,
@@ -314,8 +327,7 @@ class Volumes:
         self._synced_at = self._host.env.clock.monotonic()
         self._cancel_sync()
         complete = True
-        async with self._writing:
-            self._nested = nesting.mount_points(pod['spec'])
+        async with self._setting_up(pod):
             used = _used(pod)
             # An ephemeral container may be the first to use a volume.
             others = self._republished() | (used & sharing.left_out(self._state)) | held.lost_volumes(self._state)

@@ -4,7 +4,7 @@ Source: pkg/volume/projected/projected.go, pkg/kubelet/clustertrustbundle.
 """
 
 from kcore.contracts.certificates import TRUST_BUNDLES
-from kcore.meta.objects import Obj, spec_of
+from kcore.meta.objects import Obj, labels_of, name_of, spec_of
 from kcore.meta.selectors import from_label_selector
 from kcore.network import pem
 from knode.node.errors import VolumeError
@@ -13,16 +13,14 @@ from knode.pods.volumes.types.volume import Volume
 
 async def trust_bundle(volume: Volume, ref: Obj) -> dict[str, bytes]:
     """The certificates of the bundle with a name, or of those with a signer and labels. No selector selects none."""
-    found: list[Obj] = []
+    bundles = await volume.read_all(TRUST_BUNDLES)
     if 'name' in ref:
-        found = await volume.select(TRUST_BUNDLES, f'metadata.name={ref["name"]}', '')
+        found = [bundle for bundle in bundles if name_of(bundle) == ref['name']]
         missing = f'ClusterTrustBundle "{ref["name"]}" not found'
     else:
-        labels = ref.get('labelSelector')
-        if labels is not None:
-            found = await volume.select(
-                TRUST_BUNDLES, f'spec.signerName={ref["signerName"]}', str(from_label_selector(labels))
-            )
+        selector = from_label_selector(ref.get('labelSelector'))
+        signed = (bundle for bundle in bundles if spec_of(bundle).get('signerName') == ref['signerName'])
+        found = [bundle for bundle in signed if selector.matches(labels_of(bundle))]
         missing = 'combination of signerName and labelSelector matched zero ClusterTrustBundles'
     if not found and not ref.get('optional'):
         raise VolumeError(missing)

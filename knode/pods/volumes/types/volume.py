@@ -34,8 +34,8 @@ class Volume:
     """The volume's entry in the pod's `volumes`."""
     read: Callable[[Resource, str, str], Awaitable[Obj | None]]
     """Reads an object by name and namespace, and refreshes the pod's volumes whenever that object changes."""
-    select: Callable[[Resource, str, str], Awaitable[list[Obj]]]
-    """Lists objects by field and label selector, and refreshes the volumes whenever any of the resource changes."""
+    read_all: Callable[[Resource], Awaitable[list[Obj]]]
+    """Lists a resource, once for all the pod's volumes, and refreshes them whenever any of its objects changes."""
     tokens: Tokens
     certificates: PodCertificates
     unwritten: dict[Path, Callable[[Path], object]]

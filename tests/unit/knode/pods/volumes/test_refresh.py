@@ -5,6 +5,7 @@ from datetime import timedelta
 
 import pytest
 
+from kcore.network import pem
 from kcore.tasks import start_detached, stop
 from tests.support.knode.pods.volumes.fixtures import content
 from tests.support.rig import VirtualNode
@@ -32,6 +33,23 @@ async def test_a_changed_object_reaches_its_files_without_waiting_for_the_next_r
     volumes.objects.on_change(ref, '2')
     await eventually(lambda: content(volumes.path('one')) == {'k': '2'})
     await stop(fresh)
+
+
+async def test_each_pass_lists_the_trust_bundles_once_for_all_volumes_and_sources(volumes, make_pod):
+    lists = [[b'first'], [b'second']]
+
+    async def read_all(resource):
+        spec = {'trustBundle': pem.certificates(lists.pop(0))}
+        return [{'metadata': {'name': name}, 'spec': spec} for name in 'ab']
+
+    volumes.objects.read_all = read_all
+    sources = [{'clusterTrustBundle': {'name': name, 'path': name}} for name in 'ab']
+    pod = make_pod(volumes=[{'name': name, 'projected': {'sources': sources}} for name in 'vw'])
+
+    await volumes.set_up(pod)
+    assert [content(volumes.path(name)) for name in 'vw'] == [dict.fromkeys('ab', pem.certificates([b'first']))] * 2
+    await volumes.refresh(pod)
+    assert [content(volumes.path(name)) for name in 'vw'] == [dict.fromkeys('ab', pem.certificates([b'second']))] * 2
 
 
 def requests_of(node, volume, script, issuers_ahead_s=()):

@@ -27,8 +27,13 @@ ROOT = Capabilities(isolates_fs=True, ids=UserIdMode.ROOT)
 TRACED = Capabilities(ids=UserIdMode.TRACED)
 
 
+def trust_bundle(name, signer, certificates, **labels):
+    spec = {'signerName': signer, 'trustBundle': pem.certificates(certificates)}
+    return {'metadata': {'name': name, 'labels': labels}, 'spec': spec}
+
+
 class Api(Objects):
-    """Two ConfigMaps, a claim that is bound to `persistent`, and a trust bundle of the signer `s`."""
+    """Two ConfigMaps, a claim that is bound to `persistent`, and a trust bundle of each of the signers `s` and `t`."""
 
     persistent = None
 
@@ -38,17 +43,8 @@ class Api(Objects):
             return {'metadata': {'name': name, 'uid': 'u'}, 'spec': {'volumeName': 'pv'}, 'status': status}
         return self.persistent if name == 'pv' else await super().read(resource, name, namespace)
 
-    async def select(self, resource, fields, labels):
-        is_selected = (fields, labels) in {
-            ('metadata.name=b', ''),
-            ('spec.signerName=s', ''),
-            ('spec.signerName=s', 'a=1'),
-        }
-        return (
-            [{'metadata': {'name': 'b'}, 'spec': {'trustBundle': pem.certificates([b'x', b'x'])}}]
-            if is_selected
-            else []
-        )
+    async def read_all(self, resource):
+        return [trust_bundle('b', 's', [b'x', b'x'], a='1'), trust_bundle('c', 't', [b'y'], a='1')]
 
 
 @pytest.fixture
@@ -100,6 +96,10 @@ BUNDLE = {'f': pem.certificates([b'x'])}
         (
             {'clusterTrustBundle': {'path': 'f', 'signerName': 's', 'labelSelector': {'matchLabels': {'a': '1'}}}},
             BUNDLE,
+        ),
+        (
+            {'clusterTrustBundle': {'path': 'f', 'signerName': 's', 'labelSelector': {'matchLabels': {'a': '2'}}}},
+            'combination of signerName and labelSelector matched zero ClusterTrustBundles',
         ),
         ({'clusterTrustBundle': {'path': 'f', 'signerName': 's', 'optional': True}}, {'f': ''}),
     ],
