@@ -45,7 +45,8 @@ class Loop(uvloop.Loop):
         """As asyncio's. If the caller is cancelled, uvloop 0.23 leaves the transport open, and it is never freed."""
         opening = self.create_task(super().create_datagram_endpoint(*args, **options))
         try:
-            return await asyncio.shield(opening)
+            await asyncio.wait([opening])
         except asyncio.CancelledError:
             opening.add_done_callback(_close_unwanted)
             raise
+        return opening.result()
