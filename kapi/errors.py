@@ -313,7 +313,6 @@ STATUS: Mapping[type[BaseException], tuple[int, str]] = {
     TimeoutError: (504, status.TIMEOUT),
     storage.KeyMissing: (404, status.NOT_FOUND),
     storage.KeyExists: (409, status.ALREADY_EXISTS),
-    storage.RevisionConflict: (409, status.CONFLICT),
     storage.Compacted: (410, status.EXPIRED),
     storage.FutureRevision: (504, status.TIMEOUT),
     storage.StorageUnavailable: (503, status.SERVICE_UNAVAILABLE),

@@ -21,7 +21,7 @@ from kapi.migrations.forms import OldForms
 from kapi.migrations.unconverted import WORKLOADS, Unconverted, is_old_workload
 from kapi.registry.kind import Kind
 from kapi.release import record
-from kapi.storage.base import KeyMissing, RevisionConflict, Storage, StorageFull, ValueTooLarge, Versioned
+from kapi.storage.base import KeyMissing, Storage, StorageFull, ValueTooLarge, Versioned
 from kapi.storage.encryption import MAGIC
 from kcore.features import ungated
 
@@ -46,7 +46,7 @@ async def migrated(storage: Storage, kinds: Sequence[Kind], config: ApiConfig) -
         if left != prefix:
             since = await record.note_unconverted(storage, left)
             prefix = left
-    except (StorageFull, ValueTooLarge, RevisionConflict) as e:  # users need the server to make room
+    except (StorageFull, ValueTooLarge) as e:  # users need the server to make room
         log.warning('stored objects will be converted at the next start', err=str(e))
     if not prefix:
         return storage, since

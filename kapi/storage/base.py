@@ -29,10 +29,6 @@ class KeyExists(StorageError):
     """The key that `create` was to write exists already."""
 
 
-class RevisionConflict(StorageError):
-    """The value changed between read and write, more often than the driver was willing to retry."""
-
-
 class Compacted(StorageError):
     """The revision asked for is no longer kept; `oldest` is the first one that is."""
 
@@ -119,9 +115,6 @@ Change = Callable[[Versioned], Awaitable[bytes]]
 Check = Callable[[Versioned], None]
 """A function that checks the current value before a deletion, and raises to refuse it."""
 
-CONFLICT_RETRIES_MAX = 20
-"""Optimistic attempts of one update before RevisionConflict; each failure means that another write succeeded."""
-
 
 class Storage(Protocol):
     """The interface of a storage driver. Prefixes end in `/`, and an `rv` of 0 means the current revision."""
@@ -145,7 +138,7 @@ class Storage(Protocol):
         An equal value is not written and keeps its revision.
         origin:  a possibly stale value to try first, saving the read. Whatever `change` raises for a stale origin is
                  retried once with a fresh value.
-        Raises:  KeyMissing, RevisionConflict.
+        Raises:  KeyMissing.
         """
 
     async def delete(self, key: str, *, check: Check | None = None, origin: Versioned | None = None) -> Versioned:

@@ -3,11 +3,13 @@
 A driver supplies three primitives: a fresh read, a conditional put and a conditional delete. Each conditional
 primitive answers with the written revision, or None when the value had changed. A put that has learnt the current
 value returns that instead of None, which saves the read.
+
+Each failed attempt means that another write has succeeded. As in Kubernetes, only the request's deadline ends a loop.
 """
 
 from collections.abc import Awaitable, Callable
 
-from kapi.storage.base import CONFLICT_RETRIES_MAX, Change, Check, RevisionConflict, Versioned
+from kapi.storage.base import Change, Check, Versioned
 
 Read = Callable[[str], Awaitable[Versioned]]
 PutIf = Callable[[Versioned, bytes], Awaitable[int | Versioned | None]]
@@ -17,10 +19,10 @@ DeleteIf = Callable[[Versioned], Awaitable[int | None]]
 async def update_loop(key: str, change: Change, origin: Versioned | None, read: Read, put_if: PutIf) -> Versioned:
     """Read, change and conditionally write a key, until the write succeeds.
 
-    Raises KeyMissing (from `read`), RevisionConflict, and whatever `change` raises on a fresh value.
+    Raises KeyMissing (from `read`), and whatever `change` raises on a fresh value.
     """
     current, fresh = (origin, False) if origin is not None else (await read(key), True)
-    for _ in range(CONFLICT_RETRIES_MAX):
+    while True:
         try:
             value = await change(current)
         except Exception:
@@ -47,7 +49,6 @@ async def update_loop(key: str, change: Change, origin: Versioned | None, read: 
             return Versioned(key, value, outcome)
         current = outcome or await read(key)
         fresh = True
-    raise RevisionConflict(f'{key} kept changing')
 
 
 async def delete_loop(
@@ -55,10 +56,10 @@ async def delete_loop(
 ) -> Versioned:
     """Read, check and conditionally delete a key, until the deletion succeeds.
 
-    Raises KeyMissing (from `read`), RevisionConflict, and whatever `check` raises on a fresh value.
+    Raises KeyMissing (from `read`), and whatever `check` raises on a fresh value.
     """
     current, fresh = (origin, False) if origin is not None else (await read(key), True)
-    for _ in range(CONFLICT_RETRIES_MAX):
+    while True:
         try:
             if check is not None:
                 check(current)
@@ -73,4 +74,3 @@ async def delete_loop(
             return Versioned(key, current.value, rv)
         current = await read(key)
         fresh = True
-    raise RevisionConflict(f'{key} kept changing')

@@ -7,7 +7,7 @@ object's version before a DELETE is refused (404, 409, 403), or acknowledged wit
 from dataclasses import replace
 
 from kapi.admission.chain import Attributes
-from kapi.errors import Conflict, Forbidden, NotFound
+from kapi.errors import Forbidden, NotFound
 from kapi.registry import deletion
 from kapi.registry.kind import Kind
 from kapi.registry.options import DeleteOptions
@@ -24,9 +24,6 @@ from kapi.storage.codec import decode, encode
 from kapi.storage.entries import CacheEntry
 from kcore.meta.objects import is_pod_finished
 
-DELETE_ATTEMPTS_MAX = 20
-"""The attempts to delete an object that keeps changing, before the answer is 409."""
-
 
 async def delete(
     writer: Writer, kind: Kind, place: tuple[str, str], options: DeleteOptions, write: WriteContext
@@ -40,7 +37,7 @@ async def delete(
     current = entry.versioned if entry is not None else None
     refusal: Exception | None = None
     refused_rv = 0
-    for _ in range(DELETE_ATTEMPTS_MAX):
+    while True:
         cached = current
         try:
             if current is None:
@@ -61,8 +58,6 @@ async def delete(
             refusal = e  # it holds unless the cached copy was stale
             refused_rv = cached.rv
             current = None
-    else:
-        raise Conflict.of(kind.resource, name, 'the object kept changing; please try again')
     if final is not None:
         await _admit(writer, final)
         entry = await _discard(writer, entry)

@@ -10,10 +10,10 @@ from typing import Protocol
 
 from kapi.admission.chain import Attributes
 from kapi.errors import ApiError
-from kapi.storage.base import KeyExists, KeyMissing, RevisionConflict, StorageFull, ValueTooLarge
+from kapi.storage.base import KeyExists, KeyMissing, StorageFull, ValueTooLarge
 from kcore.meta.objects import Obj
 
-_REFUSALS = (ApiError, KeyExists, KeyMissing, RevisionConflict, StorageFull, ValueTooLarge)
+_REFUSALS = (ApiError, KeyExists, KeyMissing, StorageFull, ValueTooLarge)
 """The errors which prove that the store has not applied a write."""
 
 

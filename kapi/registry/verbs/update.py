@@ -9,7 +9,7 @@ store confirms that version before a refusal, and before an update that changes 
 from collections.abc import Awaitable, Callable
 
 from kapi.admission.chain import Attributes
-from kapi.errors import Conflict, NotFound, first_causes
+from kapi.errors import NotFound, first_causes
 from kapi.registry import builtins, deletion, metadata
 from kapi.registry.encoding import encoded, rehearsed, unless_same, weigh
 from kapi.registry.kind import Kind
@@ -29,7 +29,7 @@ from kapi.registry.verbs.steps import (
 )
 from kapi.registry.write import WriteContext
 from kapi.schemas.sizes import is_heavy
-from kapi.storage.base import KeyMissing, RevisionConflict, Versioned
+from kapi.storage.base import KeyMissing, Versioned
 from kapi.storage.codec import clone, encode
 from kapi.storage.entries import CacheEntry
 from kcore.meta.fields import differ_only_in_time
@@ -100,8 +100,6 @@ async def update(
                 await reserved.give_back_after(e)
             if isinstance(e, KeyMissing):
                 raise NotFound.of(kind.resource, name) from e
-            if isinstance(e, RevisionConflict):
-                raise Conflict.of(kind.resource, name, 'the object kept changing; please try again') from e
             raise
         if hooks and not write.options.dry_run:
             kept = hooks.held(entry.obj)

@@ -9,7 +9,7 @@ from kapi import addons, app
 from kapi.migrations import rewrite
 from kapi.migrations.unconverted import WORKLOADS
 from kapi.release import record
-from kapi.storage.base import RevisionConflict, StorageFull, ValueTooLarge
+from kapi.storage.base import StorageFull, ValueTooLarge
 from kapi.storage.encryption import MAGIC, EncryptedStorage, Sealer
 from kapi.storage.urls import open_storage
 from kclient.api import Client
@@ -116,7 +116,7 @@ async def test_servers_convert_a_real_store_together_and_an_event_still_expires(
     await other.close()
 
 
-@pytest.mark.parametrize('refusal', [StorageFull, ValueTooLarge, RevisionConflict])
+@pytest.mark.parametrize('refusal', [StorageFull, ValueTooLarge])
 async def test_a_server_whose_writes_are_refused_reads_todays_form_and_the_next_start_converts(
     storage, monkeypatch, refusal
 ):

@@ -5,7 +5,6 @@ from functools import partial
 import pytest
 
 from kapi.errors import Conflict, Forbidden, NotFound
-from kapi.registry.verbs.delete import DELETE_ATTEMPTS_MAX
 from tests.support.kapi.registry import HELD, NAME, Objects, status_write, write
 
 BOUND = {'nodeName': 'n', 'containers': [{'name': 'c', 'image': 'i'}]}
@@ -108,11 +107,11 @@ async def test_the_second_step_of_a_pods_deletion_spares_its_successor(pods, rev
     assert (await pods.stored())['metadata']['uid'] != uid
 
 
-async def test_a_deletion_that_is_always_overtaken_ends_as_a_conflict(maps, reviewer):
+async def test_a_deletion_that_is_often_overtaken_removes_the_last_version(maps, reviewer):
     await maps.create()
-    reviewer.steps = [partial(maps.update, data={'n': str(n)}) for n in range(DELETE_ATTEMPTS_MAX)]
-    with pytest.raises(Conflict, match='kept changing'):
-        await maps.delete()
+    reviewer.steps = [partial(maps.update, data={'n': str(n)}) for n in range(100)]
+    deleted, is_gone = await maps.delete()
+    assert (deleted['data'], is_gone) == ({'n': '99'}, True)
 
 
 @pytest.mark.parametrize(('phase', 'is_matching', 'writes', 'admitted'), [

@@ -5,8 +5,7 @@ from functools import partial
 
 import pytest
 
-from kapi.errors import Conflict, Forbidden, InvalidObject, NotFound
-from kapi.storage.base import CONFLICT_RETRIES_MAX
+from kapi.errors import Forbidden, InvalidObject, NotFound
 from tests.support.kapi.cached import StoppedClock
 from tests.support.kapi.kinds.valid import VALID, valid_name
 from tests.support.kapi.registry import HELD, NAME, NAMESPACE, Objects, status_write, write
@@ -33,13 +32,13 @@ async def test_an_update_that_is_overtaken_is_made_again_on_the_new_version(maps
     assert (updated['metadata']['labels'], updated['data']) == ({'a': 'b'}, {'c': 'd'})
 
 
-async def test_an_update_that_is_always_overtaken_ends_as_a_conflict_and_reserves_nothing(maps, reviewer):
+async def test_an_update_that_is_often_overtaken_succeeds_and_reserves_once(maps, reviewer):
     await maps.create()
     reviewer.shares = 0
-    reviewer.steps = [partial(maps.update, data={'n': str(n)}) for n in range(CONFLICT_RETRIES_MAX)]
-    with pytest.raises(Conflict, match='kept changing'):
-        await maps.update({'labels': {'a': 'b'}})
-    assert reviewer.shares == 0
+    reviewer.steps = [partial(maps.update, data={'n': str(n)}) for n in range(100)]
+    updated = await maps.update({'labels': {'a': 'b'}})
+    assert (updated['metadata']['labels'], updated['data']) == ({'a': 'b'}, {'n': '99'})
+    assert reviewer.shares == 1
 
 
 @pytest.mark.parametrize('metadata', [{'labels': {'a': 'b'}}, UNHELD], ids=['labels', 'the last finalizer'])
