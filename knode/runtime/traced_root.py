@@ -50,7 +50,7 @@ class TracedNodeRoot(NodeRoot):
     def container_mounts(self, mount: Mount, path: str) -> list[Mount]:
         self._populate()
         top = self._make(f'{path}/{mount.sub_path}', 'directory' if mount.sub_path else '')
-        if not top.is_relative_to(path):
+        if not top.is_relative_to(self._resolve(path)):
             raise OSError(errno.EXDEV, 'the subPath leads out of its volume', mount.sub_path)
         inner = [found for target, found in self._table.items() if top in target.parents]
         return [
@@ -58,7 +58,9 @@ class TracedNodeRoot(NodeRoot):
                 m.source,
                 str(mount.target / Path(m.target).relative_to(top)),
                 mount.read_only or m.read_only,
-                has_data=True,
+                no_exec=mount.no_exec,
+                is_device=mount.is_device,
+                has_data=not mount.is_device,
             )
             for m in (self._locate(top), *inner)
         ]

@@ -46,7 +46,7 @@ class BlockDevices:
         mount = Mount(str(state.paths.volumes / name), device['devicePath'], is_device=True)
         try:
             if root is not None and in_node:
-                mount = replace(mount, source=in_node, within=str(root.directory))
+                mount, *_ = root.container_mounts(mount, in_node)  # only a directory has others inside
                 async with root.open(in_node) as opened:
                     found = os.fstat(opened.fd)
             else:

@@ -3,14 +3,15 @@
 import os
 from dataclasses import replace
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
 from knode.images.catalogue import stand_in
 from knode.logs.directory import LogDirectory
+from knode.node.config import NodeConfig
 from knode.runtime.driver import Mount
 from knode.runtime.node_root import NodeRoot
+from knode.runtime.traced_root import TracedNodeRoot
 from tests.support.knode.pods.starting import BARE, IMAGE, PROGRAM, ROOT, SIMULATED, TRACED
 
 EMPTY = {'emptyDir': {}}
@@ -24,6 +25,18 @@ def volume_path(tmp_path):
     path = tmp_path / 'pods/u1/volumes/my-v'
     path.parent.mkdir(parents=True)
     return path
+
+
+@pytest.fixture
+def make_root(env, tmp_path):
+    def make_root(kind, *mounts):
+        """The root directory of a private node. mounts: as `--mount` takes them."""
+        config = NodeConfig(
+            name='n', kubeconfig='/dev/null', data_dir=tmp_path / 'node', pod_network='private', node_mounts=mounts
+        )
+        return kind(config, env, ask=None, machine_id='1', logs=tmp_path / 'logs')
+
+    return make_root
 
 
 @pytest.fixture
@@ -140,15 +153,20 @@ async def test_the_stored_options_of_a_claims_volume_apply_to_its_mount(mounting
     assert (await mounting(CLAIM)).mounts['/m'] == Mount(str(volume_path), '/m', **expected)
 
 
-async def test_a_path_of_a_private_node_is_resolved_in_its_root_directory(mounting, volume_path, tmp_path):
-    root = SimpleNamespace(directory=tmp_path / 'root')
-    root.inside = lambda link: NodeRoot.inside(root, link)
-    root.container_mounts = lambda mount, path: NodeRoot.container_mounts(root, mount, path)
+async def test_a_path_of_a_private_node_is_resolved_in_its_root_directory(mounting, volume_path, make_root):
+    root = make_root(NodeRoot)
     assert (await mounting(EMPTY, node={'node_root': root})).mounts['/m'] == Mount(str(volume_path), '/m')
     volume_path.rmdir()
     volume_path.symlink_to(root.directory / 'data')
     started = await mounting(HOST, {'mountPropagation': 'Bidirectional'}, node={'node_root': root})
     assert started.mounts['/m'] == Mount('/data', '/m', within=str(root.directory), propagation='Bidirectional')
+
+
+@pytest.mark.parametrize('option', ['read_only', 'no_exec', 'is_device'])
+def test_a_traced_node_keeps_the_options_of_a_mount(make_root, tmp_path, option):
+    root = make_root(TracedNodeRoot, f'{tmp_path}:/data')
+    [mount] = root.container_mounts(Mount('', '/m', **{option: True}), '/data')
+    assert mount == Mount(str(tmp_path.resolve()), '/m', has_data=option != 'is_device', **{option: True})
 
 
 @pytest.mark.parametrize(
@@ -321,12 +339,19 @@ async def test_a_container_gets_only_the_devices_of_the_requests_that_it_names(c
     assert started.remarks == []
 
 
-async def test_a_plugins_devices_lie_in_the_nodes_root_and_its_last_variable_counts(claiming):
+async def test_a_plugins_devices_lie_in_the_nodes_root_and_its_last_variable_counts(claiming, make_root):
+    root = make_root(NodeRoot)
     devices = device('a'), device('b', declared=False, ignored=['hooks'])
-    started = await claiming({'name': 'gpus'}, *devices, node={'node_root': SimpleNamespace(directory='/node')})
-    assert [started.mounts[path].within for path in ('/dev/a', '/dev/b')] == ['', '/node']
+    started = await claiming({'name': 'gpus'}, *devices, node={'node_root': root})
+    assert [started.mounts[path].within for path in ('/dev/a', '/dev/b')] == ['', str(root.directory)]
     assert started.spec.env['GPUS'] == 'b'
     assert started.events['DeviceEditsIgnored'] == 'This node does not apply the hooks of b'
+
+
+async def test_on_a_traced_node_a_plugins_device_is_the_machines_file(claiming, make_root):
+    root = make_root(TracedNodeRoot)
+    started = await claiming({'name': 'gpus'}, device('null', declared=False), node={'node_root': root})
+    assert started.mounts['/dev/null'] == Mount('/dev/null', '/dev/null', is_device=True)
 
 
 async def test_a_node_without_mounts_leaves_devices_at_their_paths_and_says_so(claiming):
