@@ -118,7 +118,8 @@ def check_label_opens_no_port(api, server, agent, *, private):
                 return isinstance(e, ConnectionResetError)
         return False
 
-    with server.network(), socket.create_server(('', 7000)) as program:
+    # A program that shares its port is neither kept from it by the agent nor noticed by the controller.
+    with server.network(), socket.create_server(('', 7000), reuse_port=True) as program:
         until('a reset by the agent', is_reset)
         program.setblocking(False)
         with pytest.raises(BlockingIOError):
