@@ -22,7 +22,7 @@ def _handing_over[**P, T](connect: Callable[P, Coroutine[Any, Any, T]]) -> Calla
     return connect_and_detach
 
 
-def _close_unwanted(opening: asyncio.Task[tuple[asyncio.DatagramTransport, Any]]) -> None:
+def _close_unwanted(opening: asyncio.Task[Any]) -> None:
     if not opening.cancelled() and opening.exception() is None:
         transport, _ = opening.result()
         transport.close()
@@ -41,7 +41,7 @@ class Loop(uvloop.Loop):
     create_connection = _handing_over(uvloop.Loop.create_connection)  # type: ignore[assignment]
     create_unix_connection = _handing_over(uvloop.Loop.create_unix_connection)  # type: ignore[assignment]
 
-    async def create_datagram_endpoint(self, *args: Any, **options: Any) -> tuple[asyncio.DatagramTransport, Any]:
+    async def create_datagram_endpoint(self, *args: Any, **options: Any) -> Any:
         """As asyncio's. If the caller is cancelled, uvloop 0.23 leaves the transport open, and it is never freed."""
         opening = self.create_task(super().create_datagram_endpoint(*args, **options))
         try:
