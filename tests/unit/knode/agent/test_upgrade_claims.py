@@ -16,6 +16,7 @@ from knode.pods.devices.claims import Claims
 from knode.pods.prepared_claims import Health
 from knode.pods.steps.devices import Devices
 from knode.runtime.driver import ContainerSpec, Mount
+from knode.runtime.node_root import NodeRoot
 from tests.support.paths import TESTS
 from tests.support.releases import COMMITS
 
@@ -43,15 +44,16 @@ def test_saving_the_checkpoint_again_loses_nothing(release):
 
 
 @each_release
-async def test_a_restarted_container_gets_its_device_without_a_call_of_the_plugin(release):
+async def test_a_restarted_container_gets_its_device_without_a_call_of_the_plugin(release, env, tmp_path):
     state = state_of(release)
-    host = SimpleNamespace(node_root=SimpleNamespace(directory='/root-of-node'))
+    config = SimpleNamespace(data_dir=tmp_path, node_mounts=())
+    host = SimpleNamespace(node_root=NodeRoot(config, env, ask=None, machine_id='1', logs=tmp_path / 'logs'))
     container = SimpleNamespace(spec=state.pod['spec']['containers'][0])
     spec, [note] = await Devices(host)(state, container, ContainerSpec('id', 'c', 1, ('sh',), {}, '/', 'log'))
     assert spec.env == {'GPU': '0'}
     assert spec.mounts == (
-        Mount('/etc/hostname', '/node', True, within='/root-of-node'),
-        Mount('/dev/ptmx', '/dev/gpu0', False, within='/root-of-node', is_device=True),
+        Mount('/etc/hostname', '/node', True, within=f'{tmp_path}/root'),
+        Mount('/dev/ptmx', '/dev/gpu0', False, within=f'{tmp_path}/root', is_device=True),
     )
     assert note.reason == 'DeviceEditsIgnored'
 
