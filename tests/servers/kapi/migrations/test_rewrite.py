@@ -98,6 +98,25 @@ async def test_a_write_or_a_deletion_between_the_list_and_the_rewrite_is_kept(st
     assert await old_keys(storage) == []
 
 
+async def test_a_rewrite_that_is_overtaken_many_times_converts_the_last_value(storage, monkeypatch):
+    await storage.create(SECRET, OLD_SECRET)
+    rivals = [OLD_SECRET.replace(b'"name"', b'"uid":"%d","name"' % n) for n in range(50)]
+    update = storage.update
+
+    async def overtaken(key, change, **options):
+        async def change_late(current):
+            if key == SECRET and rivals:
+                await update(key, setting(rivals.pop()))
+            return await change(current)
+
+        return await update(key, change_late, **options)
+
+    monkeypatch.setattr(storage, 'update', overtaken)
+    assert await migrate(storage) is storage
+    secret = orjson.loads((await storage.get(SECRET)).value)
+    assert (secret['metadata']['uid'], secret['type']) == ('0', 'Opaque')
+
+
 @pytest.mark.parametrize('scheme', ['kstore', 'etcd'])
 @simulated()
 async def test_servers_convert_a_real_store_together_and_an_event_still_expires(store, scheme):

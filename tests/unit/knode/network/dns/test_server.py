@@ -252,6 +252,20 @@ async def test_a_forwarded_query_that_is_cancelled_at_any_moment_closes_its_sock
     assert sock.fileno() == -1
 
 
+async def test_a_forwarder_ignores_datagrams_that_are_too_short_or_have_another_id():
+    query = dns.message.make_query('example.com', 'A', id=1)
+    answer = dns.message.make_response(query).to_wire()[: forward.HEAD_BYTES]
+    ours, server = socket.socketpair(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+
+    async def connect(host, port, kind):
+        return ours
+
+    with server:
+        for datagram in (answer[:-1], b'\0\2' + answer[2:], answer):
+            server.send(datagram)
+        assert await DnsForwarder(list, connect).ask(query.to_wire(), stream=False, servers=[OTHER]) == answer
+
+
 async def test_an_external_cname_is_resolved_or_returned_alone_if_no_server_answers(world):
     answer = await ask('out.ns.svc.cluster.local')
     assert [s.to_text() for s in answer.answer] == [

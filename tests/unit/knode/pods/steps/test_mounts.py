@@ -169,6 +169,20 @@ def test_a_traced_node_keeps_the_options_of_a_mount(make_root, tmp_path, option)
     assert mount == Mount(str(tmp_path.resolve()), '/m', has_data=option != 'is_device', **{option: True})
 
 
+def test_a_traced_node_follows_the_link_of_a_volume_inside_itself_but_no_sub_path_out_of_the_volume(
+    make_root, tmp_path
+):
+    data = tmp_path / 'data'
+    (data / 'real').mkdir(parents=True)
+    (data / 'volume').symlink_to('/data/real')
+    (data / 'real/out').symlink_to('/data')
+    root = make_root(TracedNodeRoot, f'{data}:/data')
+    [mount] = root.container_mounts(Mount('', '/m'), '/data/volume')
+    assert mount.source == str(data.resolve() / 'real')
+    with pytest.raises(OSError, match='the subPath leads out of its volume'):
+        root.container_mounts(Mount('', '/m', sub_path='out'), '/data/volume')
+
+
 @pytest.mark.parametrize(
     ('path', 'sub_path', 'below', 'read_only'),
     [
@@ -352,6 +366,17 @@ async def test_on_a_traced_node_a_plugins_device_is_the_machines_file(claiming, 
     root = make_root(TracedNodeRoot)
     started = await claiming({'name': 'gpus'}, device('null', declared=False), node={'node_root': root})
     assert started.mounts['/dev/null'] == Mount('/dev/null', '/dev/null', is_device=True)
+
+
+async def test_a_container_waits_while_the_path_of_a_plugins_device_does_not_resolve(claiming, make_root, tmp_path):
+    plugin = tmp_path / 'plugin'
+    plugin.mkdir()
+    (plugin / 'gpu').symlink_to('gpu')
+    path = {'source': '/plugin/gpu', 'target': '/dev/gpu', 'read_only': False, 'is_device': True}
+    node = {'node_root': make_root(TracedNodeRoot, f'{plugin}:/plugin')}
+    started = await claiming({'name': 'gpus'}, device('gpu', declared=False, paths=[path]), node=node)
+    assert started.spec is None
+    assert started.refusal.startswith('CreateContainerConfigError: failed to prepare the devices of container "c": ')
 
 
 async def test_a_node_without_mounts_leaves_devices_at_their_paths_and_says_so(claiming):
