@@ -71,6 +71,9 @@ class Session:
         try:
             return self._exchange(connection, case, audit_id)
         except ssl.SSLError, ConnectionError:
+            # A failed write stays in OpenSSL's error queue, and fails the thread's next read on any connection.
+            # A handshake empties the queue, so all connections start anew. See CPython's issue 148594.
+            self.close()
             return Answer(NO_HANDSHAKE, '')
         finally:
             connection.close()
