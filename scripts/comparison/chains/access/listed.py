@@ -53,7 +53,12 @@ LISTED = (
         'A service account token is accepted',
         here='^allowed: true',
         given=r"key='accounts'.*'nbf': FromNow\(seconds=200\)",
-        consequences=(*_ONLY_THERE_UNKNOWN, Consequence(r'^response\.status\b'), _OTHER_REVIEWS),
+        consequences=(
+            *_ONLY_THERE_UNKNOWN,
+            Consequence(r'^response\.status\b'),
+            Consequence(r'^audit\.annotations\.authentication\.k8s\.io/legacy-token: <absent>$'),
+            _OTHER_REVIEWS,
+        ),
     ),
     Listed(
         'With `--anonymous-auth=false`',
