@@ -92,3 +92,23 @@ async def test_a_datagram_endpoint_is_closed_if_its_opening_is_cancelled(turns):
     await stop(serving)
 
     await until(lambda: sock.fileno() == -1)
+
+
+@pytest.mark.parametrize('is_shutdown', [False, True])
+def test_an_unwanted_datagram_endpoint_that_never_opens_reports_nothing(runner, is_shutdown):
+    async def give_up(sock):
+        caller = asyncio.create_task(loop.create_datagram_endpoint(asyncio.DatagramProtocol, sock=sock))
+        await asyncio.sleep(0)
+        tasks = asyncio.all_tasks() - {asyncio.current_task()}
+        for task in tasks if is_shutdown else [caller]:
+            task.cancel()
+        await asyncio.wait(tasks)
+        await asyncio.sleep(0)  # for the opening's last callback
+
+    reports = []
+    loop = runner.get_loop()
+    loop.set_exception_handler(lambda _, context: reports.append(context))
+    with socket.socket(type=socket.SOCK_STREAM) as unfit:
+        runner.run(give_up(unfit))
+
+    assert reports == []
