@@ -26,8 +26,8 @@ from kcore import log
 from kcore.env import Env
 from kcore.network.tls import BadCertificate, ClientTls, Identity
 from kubeling.text import terminal
-from scripts.lab import guard, progress
-from scripts.lab.systems import require_linux
+from tests.lab import guard, progress
+from tests.lab.systems import require_linux
 
 NO_ETCD = """\
 --vs etcd needs an etcd, and there is none here. One of these installs it:

@@ -17,8 +17,8 @@ from bench.figures import reporting
 from bench.shapes import VALUE_BYTES
 from bench.sizes import Size
 from kcore import log
-from scripts.lab import guard, progress
-from scripts.lab.usage import cpu_s
+from tests.lab import guard, progress
+from tests.lab.usage import cpu_s
 
 CLIENTS = (1, 100, 1000)
 STARTS = 3

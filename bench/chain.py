@@ -37,7 +37,7 @@ from kcore.env import Env
 from kcore.network.deadlines import Deadline
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
-from scripts.lab import progress
+from tests.lab import progress
 
 CALLS = 3_000
 SMOKE_CALLS = 30

@@ -16,8 +16,8 @@ from bench.common import Settings
 from bench.figures import Figures, emit
 from kcore.meta.gvk import CONFIGMAPS
 from kubeling import testing
-from scripts.lab import progress
-from scripts.lab.usage import rss_mb
+from tests.lab import progress
+from tests.lab.usage import rss_mb
 
 TESTS = """
 import json, time, pytest

@@ -28,10 +28,10 @@ from kcore.network.tls import ClientTls
 from kstore.errors import StoreError
 from kubeling.cluster.upstream.programs import version_of
 from kubeling.localstore.members import Member, Members, kill
-from scripts.lab import guard, progress
-from scripts.lab.etcd import EtcdMembers
-from scripts.lab.genuine import require_real_program
-from scripts.lab.upstream import SetupError
+from tests.lab import guard, progress
+from tests.lab.etcd import EtcdMembers
+from tests.lab.genuine import require_real_program
+from tests.lab.upstream import SetupError
 
 VALUE = b'x' * 256
 MEMBERS = 3

@@ -20,8 +20,8 @@ from kcore.env import Env
 from kcore.meta.gvk import REPLICASETS
 from kcore.meta.objects import Obj
 from kcore.tasks import start
-from scripts.lab import progress
-from scripts.lab.localcluster import cluster
+from tests.lab import progress
+from tests.lab.localcluster import cluster
 
 PODS_EACH = 10
 SETS = 1_000

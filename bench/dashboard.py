@@ -15,9 +15,9 @@ from playwright.sync_api import Browser, BrowserContext, Page
 from bench.api import PODS, pod
 from bench.common import Settings, now
 from bench.figures import Figures, emit
-from scripts.lab import progress
-from scripts.lab.apiserver import Server, connected, request, serving
-from scripts.lab.browser import chromium
+from tests.lab import progress
+from tests.lab.apiserver import Server, connected, request, serving
+from tests.lab.browser import chromium
 
 CHANGES_PER_S = 50
 SIGN_IN_AND_TIME_THE_ROWS = """

@@ -18,7 +18,7 @@ from bench.common import Settings, now, percentile
 from bench.figures import Figures, emit_each, reporting
 from kcore.meta.gvk import CRDS
 from kcore.meta.objects import Obj
-from scripts.lab.apiserver import Connection, Server, connected, request, serving
+from tests.lab.apiserver import Connection, Server, connected, request, serving
 
 SMALL, LARGE = 0, 4
 """The sizes of the definitions, in levels of nested structs."""

@@ -20,7 +20,7 @@ from kcore.network.tls import ClientTls
 from kstore.client import StoreClient
 from kstore.errors import Stopped, StoreError
 from kstore.model import Event
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 Endpoints = list[tuple[str, int]]
 OnEvents = Callable[[Sequence[Any]], None]

@@ -34,9 +34,9 @@ from bench.figures import Figures, emit
 from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
-from scripts.lab import progress
-from scripts.lab.apiserver import Server, connected, request, serving
-from scripts.lab.usage import cpu_s
+from tests.lab import progress
+from tests.lab.apiserver import Server, connected, request, serving
+from tests.lab.usage import cpu_s
 
 FLOOD_CONNECTIONS = 100
 PACE_S = 0.02

@@ -17,9 +17,9 @@ from bench.figures import Figures, emit, reporting
 from kcore.env import Env
 from kubeling.cluster.directory import supervisors
 from kubeling.cluster.settings.layout import Layout
-from scripts.lab.live_files import open_files
-from scripts.lab.localcluster import down, kctl, up
-from scripts.lab.usage import cpu_s
+from tests.lab.live_files import open_files
+from tests.lab.localcluster import down, kctl, up
+from tests.lab.usage import cpu_s
 
 SHAPES = {
     '3 stores, 2 nodes': ('--stores=3', '--nodes=2'),

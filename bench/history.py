@@ -16,8 +16,8 @@ from bench.api import PODS, pod
 from bench.common import Settings, kstore, now
 from bench.figures import Figures, emit
 from kcore.contracts.causes import CAUSE_HEADER, Cause
-from scripts.lab import progress
-from scripts.lab.apiserver import Connection, Server, connected, request, serving
+from tests.lab import progress
+from tests.lab.apiserver import Connection, Server, connected, request, serving
 
 CLIENTS = 10
 ROUNDS = 10

@@ -18,8 +18,8 @@ import psutil
 from bench.common import MEMBERS, Settings, now
 from bench.control_plane.planes import Upstream
 from bench.figures import Figures, emit
-from scripts.lab import localcluster, upstream
-from scripts.lab.rawclient import Client, Request
+from tests.lab import localcluster, upstream
+from tests.lab.rawclient import Client, Request
 
 CASE = 'idle-writes'
 SETTLE_S = 30.0

@@ -32,8 +32,8 @@ from kingress.proxy.server import ProxyServer
 from kingress.routing import certificates
 from kingress.routing.nginx import NginxCheck
 from kingress.routing.table import Backend, HostRules, PortSite, RoutingRule, RuleLimits
-from scripts.lab import progress
-from scripts.lab.waiting import until_sync
+from tests.lab import progress
+from tests.lab.waiting import until_sync
 
 BACKEND, OURS, NGINX, SEVERAL, SPARE = (f'127.241.{os.getpid() % 256}.{n}' for n in range(1, 6))
 PORTS = {'http': 18080, 'https': 18443}

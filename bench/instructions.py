@@ -20,7 +20,7 @@ from bench.figures import Figures, emit
 from kcore.env.simulated.loop import EPOCH
 from kcore.meta.objects import Obj
 from kubeling.testing.garbage import STOPPED_MAX
-from scripts.imports import ROOT
+from tests.support.paths import ROOT
 
 NAME = 'instructions'
 CHECKOUT_S = 60

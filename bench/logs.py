@@ -22,8 +22,8 @@ from bench.common import Settings
 from bench.figures import Figures, emit
 from kcore.env import Env
 from kcore.logql.model import SECOND, Search, format_nano
-from scripts.lab import progress
-from scripts.lab.usage import peak_rss_mb, rss_mb
+from tests.lab import progress
+from tests.lab.usage import peak_rss_mb, rss_mb
 
 PODS = 100
 HOURS = 24

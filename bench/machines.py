@@ -23,11 +23,11 @@ from bench.images.traffic import WRK, nginx, nginx_config
 from bench.pods import BenchError
 from kclient.blocking.http import Http
 from kcore.meta.objects import Obj
-from scripts.lab import progress
-from scripts.lab.cluster import LabCluster, until
-from scripts.lab.localcluster import ON_LOOPBACK
-from scripts.lab.machines import Lab, Machine, unavailable
-from scripts.lab.usage import cpu_s
+from tests.lab import progress
+from tests.lab.cluster import LabCluster, until
+from tests.lab.localcluster import ON_LOOPBACK
+from tests.lab.machines import Lab, Machine, unavailable
+from tests.lab.usage import cpu_s
 
 DEFAULT = '/api/v1/namespaces/default'
 PORT = 8080

@@ -10,7 +10,7 @@ from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS
-from scripts.lab import localcluster, progress
+from tests.lab import localcluster, progress
 
 OBJECTS = 5_000
 OBJECT_KB = 2

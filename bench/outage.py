@@ -12,9 +12,9 @@ from bench.common import Settings
 from bench.figures import Figures, emit_each, reporting
 from bench.pods import BenchError
 from scripts.chaos_runs.machines import FAULTS, Writer, failed, meanwhile
-from scripts.lab import progress
-from scripts.lab.cluster import LabCluster
-from scripts.lab.machines import Lab, unavailable
+from tests.lab import progress
+from tests.lab.cluster import LabCluster
+from tests.lab.machines import Lab, unavailable
 
 
 def run(settings: Settings) -> None:

@@ -27,7 +27,7 @@ from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
 from kcore.tasks import start
 from knode.node.linux import host
-from scripts.lab.localcluster import cluster
+from tests.lab.localcluster import cluster
 
 
 class BenchError(Exception):

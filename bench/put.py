@@ -10,8 +10,8 @@ from bench.common import Settings, Target, clients_of, compare, go, latencies, l
 from bench.drivers import Driver
 from bench.figures import Figures
 from bench.sizes import FILL, PUT, Size
-from scripts.lab.live_files import paths_below, stats_of
-from scripts.lab.usage import rss_mb
+from tests.lab.live_files import paths_below, stats_of
+from tests.lab.usage import rss_mb
 
 
 async def worker(target: Target, options: dict[str, Any], pipe: Any) -> list[float]:

@@ -17,7 +17,7 @@ from bench.figures import Figures
 from bench.sizes import RESTART, Size, Sizes
 from kcore.env import Env
 from kcore.etcd.client import Client
-from scripts.lab.usage import cpu_s
+from tests.lab.usage import cpu_s
 
 MANY_KEYS = 1_000_000
 """The size of a case that runs only if `--case` names it, because it takes many minutes to fill."""

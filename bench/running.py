@@ -17,7 +17,7 @@ from pathlib import Path
 from bench.common import STORE_ERRORS, CannotRun, Side, Target
 from bench.drivers import PREFIX, Driver, Endpoints, etcd_leads
 from kcore.network.tls import ClientTls
-from scripts.lab import guard
+from tests.lab import guard
 
 ANSWER_S = 5.0
 LEASE_MARGIN_S = 300

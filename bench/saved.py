@@ -28,8 +28,8 @@ from kcore.meta.objects import is_pod_ready
 from knode.node.linux import userns
 from knode.node.machine import architecture
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S, seen
-from scripts.lab import localcluster, progress
-from scripts.lab.localcluster import kctl
+from tests.lab import localcluster, progress
+from tests.lab.localcluster import kctl
 from tests.support.registry.recipes import POSTGRES, postgres
 from tests.support.registry.server import RegistryServer
 

@@ -23,8 +23,8 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NODES, PODS, Resource
 from kcore.meta.objects import condition_is, status_of
-from scripts.lab import localcluster, progress
-from scripts.lab.usage import cpu_s
+from tests.lab import localcluster, progress
+from tests.lab.usage import cpu_s
 
 SIZES = (100, 1_000, 5_000)
 PODS_PER_NODE = 2

@@ -25,8 +25,8 @@ from kcore import tasks
 from kcore.env import Env
 from kcore.etcd.client import Client
 from kcore.network.grpc.status import GrpcError
-from scripts.lab.machines import Lab, Machine, Process, unavailable
-from scripts.lab.waiting import until
+from tests.lab.machines import Lab, Machine, Process, unavailable
+from tests.lab.waiting import until
 
 PORT = 2379
 LARGE_BYTES = 900_000

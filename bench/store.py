@@ -14,7 +14,7 @@ from bench import display, tables
 from bench.common import Settings
 from bench.figures import Result
 from bench.goals import ETCD_PROTOCOL, STORE, Goal
-from scripts.lab import progress
+from tests.lab import progress
 
 PARTS = ('put', 'get', 'watch', 'cas', 'lease', 'failover', 'restart')
 HEADINGS = ('work', 'figure', 'target', 'Kubeling', 'etcd', 'ratio', 'met')

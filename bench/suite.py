@@ -9,14 +9,14 @@ from collections.abc import Sequence
 from bench.cluster import run_pytest
 from bench.common import Settings
 from bench.figures import Figures, emit
-from scripts.lab import progress
+from tests.lab import progress
 
 TEST_S = 0.5
 """About how long a test takes."""
 TESTS = """
 import json, os, time, pytest
-from scripts.lab.localcluster import workload
-from scripts.lab.usage import rss_mb
+from tests.lab.localcluster import workload
+from tests.lab.usage import rss_mb
 
 @pytest.mark.parametrize('n', range({count}))
 async def test_deployment(cluster, n):

@@ -36,7 +36,7 @@ from bench.common import PROCESSES, CannotRun, Settings, Target, compare, go, lo
 from bench.drivers import PREFIX, Driver
 from bench.figures import Figures
 from bench.shapes import CASES, SMOKE, Case
-from scripts.lab.usage import cpu_s
+from tests.lab.usage import cpu_s
 
 KEY = b'bench-watch'
 STAMP = struct.Struct('d')

@@ -19,9 +19,9 @@ from kclient.blocking import manifests
 from kclient.blocking.errors import CommandError
 from kclient.blocking.manifests import Manifest
 from kcore.meta.objects import Obj
-from scripts.lab import guard
-from scripts.lab.apiserver import Server, serving
-from scripts.lab.waiting import until_sync
+from tests.lab import guard
+from tests.lab.apiserver import Server, serving
+from tests.lab.waiting import until_sync
 
 DEFINITION = ('apiextensions.k8s.io/v1', 'CustomResourceDefinition')
 CREATED = (

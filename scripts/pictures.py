@@ -13,10 +13,10 @@ from typing import NamedTuple
 
 from playwright.sync_api import Page, expect
 
-from scripts.lab import guard, localcluster
-from scripts.lab.browser import CHROMIUM, chromium, dashboard_link
-from scripts.lab.localcluster import ROOT
-from scripts.lab.systems import require_linux
+from tests.lab import guard, localcluster
+from tests.lab.browser import CHROMIUM, chromium, dashboard_link
+from tests.lab.systems import require_linux
+from tests.support.paths import ROOT
 
 PICTURES = ROOT / 'docs/pictures'
 SHOP = ROOT / 'tests/processes/ui/shop.yaml'

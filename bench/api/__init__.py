@@ -18,9 +18,9 @@ from bench.api import handshakes, lists, rates, watches
 from bench.api.harness import PODS, Cases, create_all, load, pod
 from bench.common import Settings, Side, Target
 from bench.figures import Figures, emit, reporting
-from scripts.lab import progress
-from scripts.lab.apiserver import Connection, Server, connected, request, serving
-from scripts.lab.usage import rss_mb
+from tests.lab import progress
+from tests.lab.apiserver import Connection, Server, connected, request, serving
+from tests.lab.usage import rss_mb
 
 __all__ = ['PODS', 'Connection', 'Server', 'connected', 'pod', 'request', 'run', 'serving']
 

@@ -18,9 +18,9 @@ import uvloop
 from bench.api import ACCOUNTS, watches
 from bench.api.harness import PODS, create_all, pod
 from bench.figures import reporting
-from scripts.lab import guard, progress
-from scripts.lab.apiserver import Connection, Server, connected, request, serving
-from scripts.lab.systems import require_linux
+from tests.lab import guard, progress
+from tests.lab.apiserver import Connection, Server, connected, request, serving
+from tests.lab.systems import require_linux
 
 WATCHERS = 100
 STEP = 5

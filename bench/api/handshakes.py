@@ -12,7 +12,7 @@ import uvloop
 from bench.api.harness import Cases, load
 from bench.common import now
 from bench.figures import Figures
-from scripts.lab.apiserver import Server, client_tls, connected, request
+from tests.lab.apiserver import Server, client_tls, connected, request
 
 DIALLERS = 32
 GET = request('GET', '/api/v1/namespaces/default')

@@ -7,8 +7,8 @@ import orjson
 
 from bench.common import latencies, now
 from bench.figures import Figures
-from scripts.lab.apiserver import Connection, Server, connected, request
-from scripts.lab.usage import cpu_s
+from tests.lab.apiserver import Connection, Server, connected, request
+from tests.lab.usage import cpu_s
 
 PODS = '/api/v1/namespaces/default/pods'
 Cases = AsyncIterator[tuple[str, Figures]]

@@ -7,8 +7,8 @@ import orjson
 from bench.api.harness import PODS, Cases, create_all, pod
 from bench.common import now, percentile
 from bench.figures import Figures
-from scripts.lab.apiserver import Connection, Server, connected, request
-from scripts.lab.usage import rss_mb
+from tests.lab.apiserver import Connection, Server, connected, request
+from tests.lab.usage import rss_mb
 
 NODES = '/api/v1/nodes'
 LISTS = {

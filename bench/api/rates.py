@@ -8,7 +8,7 @@ from pathlib import Path
 import orjson
 
 from bench.api.harness import PODS, Cases, create_all, load, pod
-from scripts.lab.apiserver import Server, client_tls, request
+from tests.lab.apiserver import Server, client_tls, request
 
 BINDINGS = '/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings'
 VERBS = ('create', 'get', 'get-as-user', 'list', 'patch', 'delete')

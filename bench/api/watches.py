@@ -14,8 +14,8 @@ from bench.api.harness import PODS, Cases, cost, load
 from bench.api.lists import placed_pod
 from bench.common import now, percentile
 from bench.figures import Figures
-from scripts.lab.apiserver import Server, request
-from scripts.lab.waiting import until
+from tests.lab.apiserver import Server, request
+from tests.lab.waiting import until
 
 CONFIGMAPS = '/api/v1/namespaces/default/configmaps'
 WRITERS = (1, 32)

@@ -18,8 +18,8 @@ from bench.control_plane.wires import WrongAnswer
 from bench.figures import Figures, emit
 from bench.ratios import NAME
 from bench.tables import singular
-from scripts.lab import progress
-from scripts.lab.upstream import SetupError
+from tests.lab import progress
+from tests.lab.upstream import SetupError
 
 GROUPS: dict[str, float] = {
     'api': 50,

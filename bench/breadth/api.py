@@ -16,7 +16,7 @@ from bench.growth.api_states import AGGREGATED, definition
 from kcore import goyaml
 from kcore.meta.gvk import CRDS
 from kcore.meta.objects import Obj
-from scripts.lab.rawclient import JSON, PROTOBUF, Request
+from tests.lab.rawclient import JSON, PROTOBUF, Request
 
 YAML = 'application/yaml'
 APPLY = 'application/apply-patch+yaml'

@@ -20,8 +20,8 @@ from bench.control_plane.wires import WrongAnswer
 from kcore.env import Env
 from knode.network.dns import messages, wire
 from kubeling.cluster.settings.layout import DNS_PORT, Layout
-from scripts.lab import localcluster
-from scripts.lab.rawclient import Client, Request
+from tests.lab import localcluster
+from tests.lab.rawclient import Client, Request
 from tests.support.ports import free_port
 
 IN_FLIGHT = 8

@@ -12,7 +12,7 @@ from bench.common import Settings
 from bench.control_plane import objects
 from kcore import goyaml
 from kcore.meta.objects import Obj
-from scripts.lab import localcluster
+from tests.lab import localcluster
 
 SHORT_TARGET, STREAM_TARGET = 1.5, 2.0
 LOG_LINES = 100_000

@@ -26,8 +26,8 @@ from bench.control_plane.wires import JSON_1, WrongAnswer
 from bench.images import pods, traffic
 from bench.images.lab import processes_cpu_s
 from knode.node.machine import architecture
-from scripts.lab import localcluster
-from scripts.lab.rawclient import Client
+from tests.lab import localcluster
+from tests.lab.rawclient import Client
 from tests.support.registry.server import RegistryServer
 
 PROGRAMS = re.compile(r'kube-.*|kubelet|etcd|coredns|containerd.*')

@@ -19,8 +19,8 @@ from bench.ratios import FACTOR, SMALLER
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.testing import Cluster
-from scripts.lab import localcluster
-from scripts.lab.rawclient import JSON, Client, Request
+from tests.lab import localcluster
+from tests.lab.rawclient import JSON, Client, Request
 
 APPS = '/apis/apps/v1/namespaces/default/deployments'
 INGRESSES = '/apis/networking.k8s.io/v1/namespaces/default/ingresses'

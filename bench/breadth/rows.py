@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.common import CannotRun, Settings
-from scripts.lab.usage import cpu_s
+from tests.lab.usage import cpu_s
 
 USUAL_TARGET = 1.1
 COMMAND_S = 120

@@ -16,8 +16,8 @@ from bench.control_plane.planes import Plane, wait_for
 from bench.control_plane.wires import WrongAnswer
 from kcontrol.scheduler.nodeinfo import ZONE
 from kcore.meta.objects import Obj
-from scripts.lab.rawclient import JSON, Request
-from scripts.lab.upstream import SetupError
+from tests.lab.rawclient import JSON, Request
+from tests.lab.upstream import SetupError
 
 ZONES = 3
 

@@ -23,8 +23,8 @@ from bench.control_plane.wires import JSON_1, JSON_2, PROTOBUF_1, PROTOBUF_2, Wr
 from bench.control_plane.work import Measured, Sizes, Work
 from bench.figures import Figures, emit
 from kcore.features.gates import DEFAULT
-from scripts.lab import guard, progress
-from scripts.lab.upstream import SetupError
+from tests.lab import guard, progress
+from tests.lab.upstream import SetupError
 
 NAME = 'control-plane'
 OURS = 'Kubeling'

@@ -7,7 +7,7 @@ from bench.control_plane import objects
 from bench.control_plane.injector import serving
 from bench.control_plane.planes import Plane, wait_for
 from kcore.meta.gvk import CRDS
-from scripts.comparison.chains.admission import conversion
+from tests.twin.chains.admission import conversion
 
 NAME = f'replicas.{objects.GROUP}'
 

@@ -12,7 +12,7 @@ from bench.control_plane.planes import Plane, wait_for
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kubeling.cluster.pki.certificates import Authority
-from scripts.comparison.chains.provider import Received, Reply, Route, providing
+from tests.twin.chains.provider import Received, Reply, Route, providing
 
 CONFIGURATIONS = '/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations'
 SIDECAR = 'injected-proxy'

@@ -18,9 +18,9 @@ from kcore.features.gates import Gates, gates_of
 from kubeling.cluster.directory import supervisors
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.upstream.programs import version_of
-from scripts.lab import localcluster
-from scripts.lab.rawclient import Client, Request
-from scripts.lab.upstream import (
+from tests.lab import localcluster
+from tests.lab.rawclient import Client, Request
+from tests.lab.upstream import (
     START_S,
     Side,
     program,
@@ -29,8 +29,9 @@ from scripts.lab.upstream import (
     start_manager,
     start_scheduler,
 )
-from scripts.lab.usage import cpu_s
-from scripts.lab.waiting import until_sync
+from tests.lab.usage import cpu_s
+from tests.lab.waiting import until_sync
+from tests.support.paths import ROOT
 
 NODE_GRACE_S = 3600
 """The controllers' grace period for nodes, long enough that nodes without agents stay Ready."""
@@ -89,7 +90,7 @@ def wait_for[T](what: str, look: Callable[[], T]) -> T:
 
 
 @contextlib.contextmanager
-def kubeling(gates: Gates, checkout: Path = localcluster.ROOT, *, api_processes: int = 1) -> Iterator[Plane]:
+def kubeling(gates: Gates, checkout: Path = ROOT, *, api_processes: int = 1) -> Iterator[Plane]:
     """The cluster of `kctl cluster up`, without node agents."""
     with localcluster.directory(checkout) as data:
         began = now()

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from bench.common import Settings
 from bench.figures import Figures, emit
 from bench.growth import holds
-from scripts.lab import progress
+from tests.lab import progress
 
 TIMES = 10
 SMOKE_FRACTION = 50

@@ -11,8 +11,8 @@ from bench.figures import Figures
 from bench.growth import Case, holds
 from bench.growth import api_states as states
 from bench.growth.api_client import TABLE, Starter, client_of, our_servers
-from scripts.lab.apiserver import Connection, Server, connected, request
-from scripts.lab.usage import peak_rss_mb, rss_mb
+from tests.lab.apiserver import Connection, Server, connected, request
+from tests.lab.usage import peak_rss_mb, rss_mb
 
 NAMESPACES = '/api/v1/namespaces'
 MAPS = f'{NAMESPACES}/default/configmaps'

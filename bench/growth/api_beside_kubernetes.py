@@ -21,9 +21,9 @@ from bench.growth.api_states import CORE, CustomObjects, Definitions, PodsUnderQ
 from kapi.server import openapiv2
 from kclient import kubeconfig
 from kcore.env import Env
-from scripts.lab.apiserver import Server
-from scripts.lab.upstream import SetupError, Side, start_api_server, start_etcd
-from scripts.lab.usage import cpu_s
+from tests.lab.apiserver import Server
+from tests.lab.upstream import SetupError, Side, start_api_server, start_etcd
+from tests.lab.usage import cpu_s
 
 PODS_CREATED = 200
 ASK_PAUSE_S = 0.005

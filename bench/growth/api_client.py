@@ -15,7 +15,7 @@ import orjson
 from bench.common import kstore
 from kapi.storage.encryption import KEY_BYTES
 from kcore.meta.objects import Obj
-from scripts.lab.apiserver import MANY_IN_FLIGHT, Server, serving
+from tests.lab.apiserver import MANY_IN_FLIGHT, Server, serving
 
 JSON = 'application/json'
 PROTOBUF = 'application/vnd.kubernetes.protobuf'

@@ -27,7 +27,7 @@ from pathlib import Path
 
 from bench.figures import Figures
 from kcore.loop_delay import FILE_VARIABLE
-from scripts.lab.usage import cpu_s
+from tests.lab.usage import cpu_s
 
 UNDIVIDED = ('held_ms', 'small_ms')
 """The figures whose names end like this are not divided by the size."""

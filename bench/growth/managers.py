@@ -26,9 +26,9 @@ from kcontrol.manager import LEASE_NAMESPACE, MANAGER_LEASE
 from kcore.env import Env
 from kcore.meta.gvk import CRDS, EVENTS, LEASES, NAMESPACES, PODS, SECRETS, SERVICES, Resource
 from kcore.meta.objects import Obj
-from scripts.lab.localcluster import cluster, components, workload
-from scripts.lab.usage import rss_mb
-from scripts.lab.waiting import until
+from tests.lab.localcluster import cluster, components, workload
+from tests.lab.usage import rss_mb
+from tests.lab.waiting import until
 
 Make = Callable[[str], tuple[Resource, Obj]]
 """Makes an object with the given name."""

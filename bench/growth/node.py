@@ -11,8 +11,8 @@ from bench.figures import Figures
 from bench.growth import TIMES, Case, holds
 from kapi.kinds.podspec.sizes import CONTAINERS_MAX
 from kubeling.testing import LocalCluster
-from scripts.lab.localcluster import cluster
-from scripts.lab.usage import cpu_s
+from tests.lab.localcluster import cluster
+from tests.lab.usage import cpu_s
 
 SIMULATED = '{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: simulated}, handler: simulated}'
 MB = 1_000_000

@@ -15,8 +15,8 @@ from kcore.etcd import messages as pb
 from kcore.etcd.client import Client
 from kstore.client import StoreClient
 from kstore.model import prefix_end
-from scripts.lab.usage import cpu_s
-from scripts.lab.waiting import until
+from tests.lab.usage import cpu_s
+from tests.lab.waiting import until
 
 LARGE_VALUE = bytes(range(256)) * 4_000
 LEASE_S = 3_600

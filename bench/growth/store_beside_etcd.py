@@ -11,7 +11,7 @@ from bench.figures import Figures
 from bench.growth import SMOKE_FRACTION
 from bench.growth.store_client import connected, each, fill, passing_watch, under, watch_all
 from kcore.etcd.client import Client
-from scripts.lab.usage import cpu_s
+from tests.lab.usage import cpu_s
 
 WRITES_OF_A_KEY = 11
 SETTLE_S = 0.6

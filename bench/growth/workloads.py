@@ -21,8 +21,8 @@ from kcore.env import Env
 from kcore.meta.gvk import DEPLOYMENTS, NAMESPACES, NETWORKPOLICIES, PERSISTENTVOLUMES, PODS, SERVICES, Resource
 from kcore.meta.objects import Obj, name_of, status_of
 from kubeling.cluster.reports.waiting import seen
-from scripts.lab.localcluster import cluster, components, workload
-from scripts.lab.usage import cpu_s
+from tests.lab.localcluster import cluster, components, workload
+from tests.lab.usage import cpu_s
 
 Objects = Iterable[tuple[Resource, Obj]]
 NAMESPACE = 'growth'

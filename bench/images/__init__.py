@@ -16,8 +16,8 @@ from bench.common import Settings
 from bench.images import build, modes, peers, pods, pull, sandboxes, start, traffic
 from bench.images.lab import Lab
 from knode.node.linux import userns
-from scripts.lab import progress
-from scripts.lab.localcluster import cluster
+from tests.lab import progress
+from tests.lab.localcluster import cluster
 from tests.support.registry.server import RegistryServer
 
 FLAGS = ('--stores=1', '--nodes=1', '--image-sources=registry')

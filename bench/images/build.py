@@ -14,7 +14,7 @@ from bench.images.start import SLEEP
 from kclient.api import Client
 from kcore.meta.gvk import PODS
 from knode.images.layers.removal import remove_tree
-from scripts.lab.localcluster import OFFLINE
+from tests.lab.localcluster import OFFLINE
 
 EDITS = 10
 FILES = 200

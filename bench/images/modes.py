@@ -19,7 +19,8 @@ from bench.images import traffic
 from bench.images.lab import Lab, processes_cpu_s
 from bench.images.pods import connected, footprint_kib, processes
 from kubeling.testing import LocalCluster
-from scripts.lab.localcluster import ROOT, directory, up
+from tests.lab.localcluster import directory, up
+from tests.support.paths import ROOT
 from tests.support.registry.recipes import busybox
 
 FLAGS = ('--stores=1', '--image-sources=registry')

@@ -25,7 +25,7 @@ from bench.images.pods import connected, footprint_kib
 from kcore.meta.gvk import PODS
 from knode.runtime.facts import NOTICE_S
 from kubeling.testing import LocalCluster
-from scripts.lab.localcluster import cluster
+from tests.lab.localcluster import cluster
 from tests.support.ports import free_ports
 from tests.support.registry.content import Entry, tar
 from tests.support.registry.packages import files

@@ -18,7 +18,7 @@ from bench.images.pods import TIMEOUT_S, connected
 from bench.pods import BenchError
 from kcore.meta.gvk import PODS, SERVICES
 from kubeling.testing import LocalCluster
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.ports import free_ports
 from tests.support.registry.content import Entry
 from tests.support.registry.packages import files

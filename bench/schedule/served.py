@@ -21,8 +21,8 @@ from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import kubeconfig
 from kubeling.cluster.plan import MANAGER, SCHEDULER
-from scripts.lab.apiserver import Server, connected, request, serving
-from scripts.lab.usage import cpu_s
+from tests.lab.apiserver import Server, connected, request, serving
+from tests.lab.usage import cpu_s
 
 PATIENCE_S = 120.0
 EVENTS = '/api/v1/namespaces/default/events'

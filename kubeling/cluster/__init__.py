@@ -11,7 +11,7 @@ Where to look, if the names of the folders do not tell:
 - How does a terminal know what is wrong? `reports/checks.py` → `reports/health.py` → `reports/narration.py`.
 - How does a fault of `kctl chaos` reach a process? `kubeling/chaos/injector.py` → `directory/faults.py` →
   `supervisor/member_faults.py` → `kcore/env/faulty.py`.
-- Why do a script's servers end with it? `scripts/lab/guard.py`.
+- Why do a script's servers end with it? `tests/lab/guard.py`.
 - What ends a running cluster, and how is it found? `lifecycle/launch.py`, `directory/claims.py`,
   `directory/supervisors.py`.
 - How is a stored file checked? `kcore/statefile.py`, `kcore/sqlfile.py`, `knode/images/layers/checksum.py`.

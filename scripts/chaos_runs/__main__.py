@@ -46,12 +46,12 @@ from scripts.chaos_runs import cluster as chaos_cluster
 from scripts.chaos_runs import comparison, kubernetes, machines, trial
 from scripts.chaos_runs.peer import ComparedCluster, EtcdCluster
 from scripts.chaos_runs.store import Cluster
-from scripts.comparison.sides import add_api_processes
-from scripts.lab import guard, progress
-from scripts.lab.genuine import require_real_program
-from scripts.lab.machines import LabError
-from scripts.lab.systems import require_linux
-from scripts.lab.upstream import SetupError
+from tests.lab import guard, progress
+from tests.lab.genuine import require_real_program
+from tests.lab.machines import LabError
+from tests.lab.systems import require_linux
+from tests.lab.upstream import SetupError
+from tests.twin.sides import add_api_processes
 
 WRITERS_MAX = 1000
 OURS = 'Kubeling'

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from stat import S_ISREG
 
-from scripts.lab.live_files import paths_below, stats_of
+from tests.lab.live_files import paths_below, stats_of
 
 TRIES = 200
 

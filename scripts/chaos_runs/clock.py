@@ -5,7 +5,7 @@ import contextlib
 import sys
 from collections.abc import Callable, Iterator
 
-from scripts.lab import guard, progress
+from tests.lab import guard, progress
 
 JUDGING_S = 8.0
 """About how long the last fault and the comparison at the end take."""

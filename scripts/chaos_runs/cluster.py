@@ -22,8 +22,8 @@ from scripts.chaos_runs.guarantees import faults, managers
 from scripts.chaos_runs.guarantees.rounds import Rounds
 from scripts.chaos_runs.machines import meanwhile
 from scripts.chaos_runs.site import Site
-from scripts.lab import guard
-from scripts.lab.machines import Lab, LabError, unavailable
+from tests.lab import guard
+from tests.lab.machines import Lab, LabError, unavailable
 
 UNCHECKED = 'unchecked'
 FILES = {

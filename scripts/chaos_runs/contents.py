@@ -10,8 +10,8 @@ from typing import Any
 from kclient.blocking.errors import Unreachable
 from kclient.blocking.http import Http
 from kclient.errors import ApiError
-from scripts.lab.cluster import until
-from scripts.lab.machines import LabError
+from tests.lab.cluster import until
+from tests.lab.machines import LabError
 from tests.support.registry.content import Content, Entry
 from tests.support.registry.recipes import shell
 

@@ -6,8 +6,8 @@ import struct
 import subprocess
 from pathlib import Path
 
-from scripts.lab.cluster import until
-from scripts.lab.machines import PATH, LabError, Machine
+from tests.lab.cluster import until
+from tests.lab.machines import PATH, LabError, Machine
 
 SIZE = '4G'
 LOOP_MAJOR = 7

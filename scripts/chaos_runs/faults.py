@@ -22,7 +22,7 @@ from kubeling.localstore.members import HEAL_S, POLL_S, Member, kill
 from scripts.chaos_runs import bits
 from scripts.chaos_runs.record import Record
 from scripts.chaos_runs.store import Cluster
-from scripts.lab.live_files import paths_matching
+from tests.lab.live_files import paths_matching
 
 FILES = {'log': r'/wal/', 'tables': r'/data\.mdb$', 'snapshot': r'\.(chunk|meta)$'}
 YEAR_S = 365 * 86400.0

@@ -28,8 +28,8 @@ from scripts.chaos_runs import clock
 from scripts.chaos_runs.faults import Torment
 from scripts.chaos_runs.record import Record
 from scripts.chaos_runs.store import Cluster
-from scripts.lab import waiting
-from scripts.lab.upstream import Side, start_api_server, start_manager
+from tests.lab import waiting
+from tests.lab.upstream import Side, start_api_server, start_manager
 
 NAMESPACE = 'chaos'
 PAUSE_S = 0.3

@@ -19,9 +19,9 @@ from kclient.blocking.errors import Unreachable
 from kclient.errors import ApiError
 from kubeling.chaos.report import Report
 from scripts.chaos_runs import clock
-from scripts.lab import guard
-from scripts.lab.cluster import LabCluster, until
-from scripts.lab.machines import Lab, LabError, Machine, unavailable
+from tests.lab import guard
+from tests.lab.cluster import LabCluster, until
+from tests.lab.machines import Lab, LabError, Machine, unavailable
 
 CONFIGMAPS = '/api/v1/namespaces/default/configmaps'
 FAULTS = ('pulled cable', 'kill -9', 'power cut')

@@ -8,7 +8,7 @@ from kubeling.localstore.links import UNKNOWN
 from kubeling.localstore.members import Member
 from scripts.chaos_runs.etcd_client import EtcdClient
 from scripts.chaos_runs.store import Cluster
-from scripts.lab.etcd import EtcdMembers
+from tests.lab.etcd import EtcdMembers
 
 _SENDER = re.compile(rb'^X-PeerURLs: \S+:(\d+)', re.IGNORECASE | re.MULTILINE)
 

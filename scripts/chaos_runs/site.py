@@ -12,9 +12,9 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from scripts.chaos_runs.contents import REGISTRY_PORT, image
 from scripts.chaos_runs.disk import Disk
-from scripts.lab.cluster import until
-from scripts.lab.localcluster import ON_LOOPBACK
-from scripts.lab.machines import LabError, Machine
+from tests.lab.cluster import until
+from tests.lab.localcluster import ON_LOOPBACK
+from tests.lab.machines import LabError, Machine
 from tests.support.registry.server import RegistryServer
 
 NODES = ('node-1', 'node-2')

@@ -15,7 +15,7 @@ from scripts.chaos_runs.faults import Torment
 from scripts.chaos_runs.history import Witness
 from scripts.chaos_runs.record import COUNTER, Record, State, count, follow, judge, write
 from scripts.chaos_runs.store import Cluster
-from scripts.lab import waiting
+from tests.lab import waiting
 
 DEADLINE_S = 20.0
 CALM_S = 0.5

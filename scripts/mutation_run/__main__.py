@@ -16,13 +16,13 @@ from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from scripts.lab.systems import require_linux
 from scripts.mutation_run import choice, workers
 from scripts.mutation_run.mutants import Site, sites, switchable
 from scripts.mutation_run.probes import MOST_MUTANTS
 from scripts.mutation_run.record import Baseline, Mutant, Record
 from scripts.mutation_run.report import report
 from scripts.mutation_run.trials import Trials, file_of, without_mutants
+from tests.lab.systems import require_linux
 
 FOLDER = Path('build/mutation')
 SAVE_EVERY_S = 30

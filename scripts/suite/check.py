@@ -6,8 +6,8 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from scripts.lab.systems import require_linux
 from scripts.suite.run import ENVIRONMENT, ROOT
+from tests.lab.systems import require_linux
 
 STEPS = {
     'format': ('ruff', 'format', '--check', '.'),

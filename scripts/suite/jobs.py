@@ -4,9 +4,9 @@ import argparse
 import subprocess
 import sys
 
-from scripts.imports import ROOT
 from scripts.suite.changes import changed_files
 from tests.support.jobs import FILE, Jobs
+from tests.support.paths import ROOT
 
 
 def main() -> int:

@@ -18,11 +18,11 @@ from functools import partial
 from pathlib import Path
 
 from kcore import __version__
-from scripts.imports import ROOT
-from scripts.lab.localcluster import OFFLINE
 from scripts.suite.passed import PassedSteps, TreeChanged
+from tests.lab.localcluster import OFFLINE
 from tests.support import releases
 from tests.support.jobs import Jobs
+from tests.support.paths import ROOT
 
 BUILD = 'import sys; from setuptools import build_meta; getattr(build_meta, sys.argv[1])(sys.argv[2])'
 REASONS = 'bench/regressions.toml'

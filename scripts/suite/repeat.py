@@ -4,9 +4,9 @@ import argparse
 import subprocess
 import sys
 
-from scripts.lab import guard
 from scripts.suite.changes import changed_tests
 from scripts.suite.run import CORES, PYTEST, ROOT, guarded, run_tests
+from tests.lab import guard
 
 
 def repeat(tests: list[str], times: int) -> int:

@@ -8,8 +8,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from scripts.lab import guard
-from scripts.lab.systems import require_linux
+from tests.lab import guard
+from tests.lab.systems import require_linux
 from tests.support.jobs import Job, Jobs
 
 ROOT = Path(__file__).resolve().parents[2]

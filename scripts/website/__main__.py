@@ -8,8 +8,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from scripts.imports import ROOT
 from scripts.website import sources
+from tests.support.paths import ROOT
 
 SITE = ROOT / 'build' / 'site'
 REMOTE = re.compile(

@@ -9,7 +9,7 @@ from pathlib import Path
 import kubeling
 from kctl.main import cli
 from kctl.manual.pages import with_reference
-from scripts.imports import ROOT
+from tests.support.paths import ROOT
 
 PAGES = ('*.md', 'docs/**/*.md', 'examples/**/README.md', 'bench/README.md', 'tests/README.md')
 """The patterns of all pages in the repository."""

@@ -16,9 +16,9 @@ from knode.runtime import delegation
 from knode.runtime.cgroups import Cgroups
 from knode.runtime.delegation import MOUNT
 from knode.runtime.process import ProcessDriver
-from scripts.lab.live_files import paths_below
-from scripts.lab.localcluster import OFFLINE
-from scripts.lab.waiting import until
+from tests.lab.live_files import paths_below
+from tests.lab.localcluster import OFFLINE
+from tests.lab.waiting import until
 from tests.support.clusters import LocalCluster, command_line
 from tests.support.conformance.pods import PATIENTLY, ended, open_world, says
 from tests.support.containers.fixtures import Pods

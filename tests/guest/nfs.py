@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES, PODS
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.clusters import LocalCluster
 from tests.support.conformance.pods import PATIENTLY, open_world
 from tests.support.containers.fixtures import Pods

@@ -9,8 +9,8 @@ import pytest
 from kcore.features import ungated
 from kcore.features.gates import gates_of
 from kcore.features.table import GATES, OLDEST_RELEASE, UNGATED_CHANGES, Gate
-from scripts.imports import ROOT
 from tests.support.modules import ALL
+from tests.support.paths import ROOT
 
 INSIDE = ('kcore.features.table', 'kcore.features.ungated', 'kcore.features.gates', 'kcore.features.choice')
 OUTSIDE = {name: path for name, path in ALL.items() if name not in INSIDE}

@@ -4,7 +4,7 @@ import ast
 import re
 
 from tests.support import sources
-from tests.support.paths import ROOT, TESTS
+from tests.support.paths import ROOT, SUITES, TESTS
 
 FOLDERS = ('house', 'unit', 'servers', 'processes')
 OTHER_LOOPS = ('asyncio.run', 'asyncio.new_event_loop', 'uvloop.run', 'uvloop.new_event_loop')
@@ -43,10 +43,11 @@ def test_only_the_programs_of_users_choose_another_loop_than_the_shipped_one():
     def names_another_loop(file):
         return any(ast.unparse(node) in OTHER_LOOPS for node in sources.read(ROOT / file).find(ast.Attribute))
 
-    candidates = [file for file in files_with('|'.join(OTHER_LOOPS)) if file.startswith('tests/')]
+    files = files_with('|'.join(OTHER_LOOPS))
+    candidates = [file for file in files if file.startswith('tests/') and not file.startswith(SUITES)]
     assert set(filter(names_another_loop, candidates)) == USERS_PROGRAMS
 
 
 def test_the_benchmarks_build_on_the_scripts_and_not_the_other_way():
     importers = files_with(r'(from|import) bench\b')
-    assert [path for path in importers if path.startswith(('scripts/', 'tests/support/'))] == []
+    assert [path for path in importers if path.startswith(('scripts/', 'tests/support/', *SUITES))] == []

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from kubeling.packages import PACKAGES
-from scripts.imports import ROOT
+from tests.support.paths import ROOT, SUITES
 from tests.support.sources import Source, read
 
 Rule = Callable[[Source], Iterator[int]]
@@ -104,7 +104,8 @@ def namesakes(sources: Iterable[Source]) -> list[str]:
 
 @pytest.fixture(scope='module')
 def sources() -> list[Source]:
-    return [read(path) for folder in (*PACKAGES, 'scripts', 'bench') for path in sorted((ROOT / folder).rglob('*.py'))]
+    folders = (*PACKAGES, *SUITES, 'scripts', 'bench')
+    return [read(path) for folder in folders for path in sorted((ROOT / folder).rglob('*.py'))]
 
 
 @pytest.mark.parametrize('rule', [nested_conditionals, truth_values_as_numbers, paired_assignments, unformatted_code])

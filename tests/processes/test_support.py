@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from scripts.lab.localcluster import ROOT
+from tests.support.paths import ROOT
 from tests.support.servers import serving
 
 NEEDY = """

@@ -14,7 +14,7 @@ from tests.support.paths import ROOT
 FOLDERS = ('unit', 'servers', 'processes', 'processes/mission')
 SAME_PORT = """
 import os, socket, pathlib
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 
 def test_it():
     (pathlib.Path.home() / 'same').mkdir()

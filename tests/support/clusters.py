@@ -14,7 +14,7 @@ from typing import Any
 import psutil
 import pytest
 
-from scripts.lab.localcluster import KCTL, OFFLINE, up_words
+from tests.lab.localcluster import KCTL, OFFLINE, up_words
 from tests.support.kubectl import KUBECTL, KUBECTLS
 from tests.support.ports import port_base
 

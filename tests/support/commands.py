@@ -12,7 +12,7 @@ from typing import IO
 
 import psutil
 
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.paths import ROOT
 
 WAIT_S = 110.0

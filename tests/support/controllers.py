@@ -8,7 +8,7 @@ import pytest
 
 from kclient.api import Client
 from kclient.errors import NotFound
-from scripts.lab import waiting
+from tests.lab import waiting
 from tests.support.plane import Agent, Plane, bare_cluster
 
 EVERY_S = 0.1

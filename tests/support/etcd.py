@@ -11,8 +11,8 @@ from urllib.parse import urlencode
 from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
-from scripts.lab.etcd import EtcdMembers
-from scripts.lab.waiting import until_sync
+from tests.lab.etcd import EtcdMembers
+from tests.lab.waiting import until_sync
 
 PASSWORD = 'correct horse'
 

@@ -8,8 +8,8 @@ import pytest
 from kcore.meta.objects import Obj
 from kubeling.finder import FaultKind, Options, Progress, Result, find, varying
 from kubeling.finder.inputs.variations import Planned, plan_variations
-from scripts.lab.localcluster import ROOT
 from tests.support.finder import CRD, deployment, write_tree
+from tests.support.paths import ROOT
 
 COMMAND = [sys.executable, str(ROOT / 'tests/support/desk_operator.py')]
 RBAC = 'rbac.authorization.k8s.io'

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from kclient.kubeconfig import load
 from kcore.env import Env
-from scripts.lab.apiserver import Connection, request
+from tests.lab.apiserver import Connection, request
 from tests.support import loops
 
 ANSWERS = 100

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import re2
 
-from scripts.lab.live_files import content_of
+from tests.lab.live_files import content_of
 
 MARK = 'k3epm3hush'
 """Part of every secret value of a test. Fits a bootstrap token's secret, which has 16 lower-case letters and digits."""

@@ -11,7 +11,7 @@ import coverage
 import pytest
 
 from kubeling.packages import PACKAGES
-from scripts.imports import ROOT
+from tests.support.paths import ROOT
 
 IS_WORKER = 'PYTEST_XDIST_WORKER' in os.environ
 MEASURED = coverage.Coverage(

@@ -4,7 +4,7 @@ from collections.abc import Generator
 
 import pytest
 
-from scripts.lab.live_files import content_of, paths_matching, stats_of
+from tests.lab.live_files import content_of, paths_matching, stats_of
 
 FILES_MAX = 4
 LINES_MAX = 12

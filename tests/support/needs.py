@@ -70,13 +70,13 @@ def _user_namespaces() -> bool:
 
 
 def _lab() -> bool:
-    from scripts.lab.machines import unavailable
+    from tests.lab.machines import unavailable
 
     return not unavailable()
 
 
 def _chromium() -> bool:
-    from scripts.lab.browser import CHROMIUM
+    from tests.lab.browser import CHROMIUM
 
     return CHROMIUM is not None
 

@@ -25,7 +25,7 @@ from kcore.meta.times import format_micro, format_time
 from kcore.sim import Host, SimDisk
 from kubeling.testing import Cluster, run
 from kubeling.testing.site import ADMIN, MANAGER
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 BEAT_S = 10.0
 CHECK_S = 1.0

@@ -11,7 +11,7 @@ import socket
 import struct
 import termios
 
-from scripts.lab.waiting import WITHIN_S, until
+from tests.lab.waiting import WITHIN_S, until
 from tests.support.tcp_steps import SIDES, Side, reset, steps_of
 
 QUIET_LOOKS = 20

@@ -3,7 +3,7 @@
 import subprocess
 from pathlib import Path
 
-from scripts.imports import ROOT
+from tests.support.paths import ROOT
 
 COMMITS = {
     '0.1.0': '7cb9d41',

@@ -11,8 +11,8 @@ from cryptography import x509
 from kcore.meta.objects import Obj
 from kcore.tasks import start_detached, stop
 from knode.pods.volumes.keys import generate
-from scripts.imports import ROOT
 from tests.support.certificates import certificate, new_key, pem, subject_of
+from tests.support.paths import ROOT
 
 NAME = 'example.com/pods'
 Signer = runpy.run_path(str(ROOT / 'examples/signer/pod_signer.py'))['Signer']

@@ -15,7 +15,7 @@ import struct
 import termios
 from dataclasses import dataclass
 
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 SIDES = ('client', 'server')
 ACTIONS = {'write': 6, 'read': 3, 'half-close': 1, 'close': 1, 'reset': 1}

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 import psutil
 
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.commands import HEEDING
 
 

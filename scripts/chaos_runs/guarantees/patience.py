@@ -13,9 +13,9 @@ from kclient.api import Client
 from kclient.errors import AlreadyExists, Conflict, NotFound, ServerFailed, Timeout, TooManyRequests, Unavailable
 from kcore.meta.gvk import Resource
 from kcore.meta.objects import Obj, name_of, uid_of
-from scripts.lab import waiting
-from scripts.lab.cluster import POLL_S, WAIT_S
-from scripts.lab.machines import LabError
+from tests.lab import waiting
+from tests.lab.cluster import POLL_S, WAIT_S
+from tests.lab.machines import LabError
 
 OUTAGES = ServerFailed, Timeout, TooManyRequests, Unavailable
 

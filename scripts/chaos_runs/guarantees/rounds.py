@@ -25,7 +25,7 @@ from scripts.chaos_runs.guarantees.tally import Tally
 from scripts.chaos_runs.guarantees.truth import NAMESPACE, Truth
 from scripts.chaos_runs.guarantees.volumes import Volumes
 from scripts.chaos_runs.site import Site
-from scripts.lab.machines import LabError
+from tests.lab.machines import LabError
 
 CLIENTS = 3
 """Each has a connection of its own, which Linux gives to any API process."""

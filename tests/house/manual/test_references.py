@@ -9,7 +9,7 @@ from kctl.main import VERBS
 from kctl.manual import delays
 from kctl.manual.pages import GROUPS, headings, slug, topics
 from tests.support.manual.pages import DOCS, PACKAGES, PAGES, name, prose, sources, spans, text_of
-from tests.support.paths import ROOT
+from tests.support.paths import ROOT, SUITES
 
 FOLDERS = '|'.join([*(package.name for package in PACKAGES), 'bench', 'docs', 'examples', 'scripts', 'tests'])
 PATH = re.compile(rf'(?<![\w/.-])(?:\./)?((?:{FOLDERS})/[\w./*-]*[\w*/])(?![\w/]*<)')
@@ -72,7 +72,8 @@ def test_every_path_that_a_page_names_exists() -> None:
 
 
 def test_every_page_and_section_that_the_code_names_exists() -> None:
-    others = [*ROOT.glob('scripts/**/*.py'), *ROOT.glob('bench/**/*.py'), *ROOT.glob('kapi/addons/*.yaml')]
+    programs = [file for folder in ('scripts', 'bench', *SUITES) for file in ROOT.glob(f'{folder}/**/*.py')]
+    others = [*programs, *ROOT.glob('kapi/addons/*.yaml')]
     missing = []
     for file, text in [*sources(), *((file, file.read_text()) for file in others)]:
         for section, page in (

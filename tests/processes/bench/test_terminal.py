@@ -17,7 +17,7 @@ from bench.figures import Figures, Result
 from bench.measurement import Measurement
 from kcore.env import Env
 from kstore.client import StoreClient
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support import loops
 from tests.support.commands import started
 from tests.support.ports import free_port

@@ -13,10 +13,11 @@ import pytest
 
 from kubeling.cluster.archives.backup.file import contents
 from kubeling.cluster.archives.saved.file import SavedFile
-from scripts.lab.cluster import LabCluster
-from scripts.lab.machines import ROOT, Lab
-from scripts.lab.waiting import until_sync
+from tests.lab.cluster import LabCluster
+from tests.lab.machines import Lab
+from tests.lab.waiting import until_sync
 from tests.support.containers.fixtures import ORDINARY
+from tests.support.paths import ROOT
 from tests.support.registry.archives import docker_save
 from tests.support.registry.content import tar
 from tests.support.registry.recipes import POSTGRES, postgres, shell

@@ -11,7 +11,7 @@ from kcore.contracts.balancer import entries_of, served_port
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION
 from kcore.ip import split_address
 from kubeling.testing import Cluster, CommandFailed, LocalCluster
-from scripts.lab.localcluster import OFFLINE_NODE
+from tests.lab.localcluster import OFFLINE_NODE
 from tests.support.clusters import LOOPBACK
 
 POD = """

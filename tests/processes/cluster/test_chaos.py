@@ -14,8 +14,8 @@ from kcore.meta.gvk import NAMESPACES
 from kubeling.chaos.injector import FaultInjector
 from kubeling.cluster.settings.layout import Layout
 from kubeling.testing import CommandFailed, local_cluster
-from scripts.lab.localcluster import OFFLINE
-from scripts.lab.waiting import until, until_sync
+from tests.lab.localcluster import OFFLINE
+from tests.lab.waiting import until, until_sync
 from tests.support.commands import started
 
 

@@ -1,6 +1,6 @@
 """`--component-pods`: the components appear in kube-system as mirror pods."""
 
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 
 
 def test_components_are_pods_with_their_restarts_and_logs_until_the_flag_is_taken_back(new_cluster):

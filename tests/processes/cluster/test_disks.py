@@ -12,7 +12,7 @@ import pytest
 from kclient.errors import ApiError
 from kcore.env import Env
 from kubeling.cluster.machines.plan import load_machine
-from scripts.lab.cluster import until
+from tests.lab.cluster import until
 from tests.support.kubeling.cluster.machines.disks import CONFIGMAPS, advised, disk_lab
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.needs('lab')]

@@ -21,7 +21,7 @@ import pytest
 from kclient.blocking.http import Http
 from kclient.errors import ApiError
 from kclient.kubeconfig import ClientConfig
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.certificates import Authority, pem
 from tests.support.manual.pages import DOCS, blocks
 from tests.support.ports import free_ports

@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from kcore.contracts.balancer import entries_of, served_port
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.kingress.lab import fetch

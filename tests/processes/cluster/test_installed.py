@@ -8,10 +8,10 @@ from functools import partial
 import pytest
 
 from kcore import __version__
-from scripts.imports import ROOT
-from scripts.lab.cluster import LabCluster, until
-from scripts.lab.machines import Lab
+from tests.lab.cluster import LabCluster, until
+from tests.lab.machines import Lab
 from tests.support.installations import copies, install, replace_by_unusable
+from tests.support.paths import ROOT
 from tests.support.repetitions import in_ci
 
 pytestmark = pytest.mark.needs('lab')

@@ -15,7 +15,7 @@ import pytest
 from kcore.env import Env
 from knode.pods.checkpoint import Checkpoints
 from kubeling.cluster.directory.processes import wait_for_exit
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.paths import ROOT
 

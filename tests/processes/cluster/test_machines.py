@@ -22,10 +22,11 @@ from kcore.meta.objects import deleting, is_pod_ready, name_of
 from knode.agent.discovery import INFO_PATH
 from kubeling.packages import PACKAGES
 from scripts.chaos_runs.machines import Writer, failed, meanwhile
-from scripts.lab.cluster import LabCluster, until
-from scripts.lab.machines import ROOT, Lab
-from scripts.lab.waiting import until_sync
+from tests.lab.cluster import LabCluster, until
+from tests.lab.machines import Lab
+from tests.lab.waiting import until_sync
 from tests.support.clusters import IS_PRIVATE, MODE
+from tests.support.paths import ROOT
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.needs('lab')]
 

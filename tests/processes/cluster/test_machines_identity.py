@@ -10,8 +10,9 @@ from itertools import groupby
 
 import pytest
 
-from scripts.lab.cluster import LabCluster, until
-from scripts.lab.machines import ROOT, Lab
+from tests.lab.cluster import LabCluster, until
+from tests.lab.machines import Lab
+from tests.support.paths import ROOT
 from tests.support.releases import check_out
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.needs('lab', 'userns', 'machine-id')]

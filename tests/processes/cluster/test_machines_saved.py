@@ -7,8 +7,8 @@ from functools import partial
 import pytest
 
 from kubeling.cluster.archives.saved import file, objects
-from scripts.lab.cluster import LabCluster, until
-from scripts.lab.machines import Lab
+from tests.lab.cluster import LabCluster, until
+from tests.lab.machines import Lab
 
 pytestmark = [pytest.mark.timeout(400), pytest.mark.needs('lab', 'busybox')]
 

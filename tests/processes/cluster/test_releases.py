@@ -8,7 +8,7 @@ import pytest
 
 from kcore import __version__
 from kcore.features.gates import DEFAULT
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.releases import check_out, since
 
 pytestmark = pytest.mark.needs('history')

@@ -7,7 +7,7 @@ from functools import partial
 
 from kcore.env import Env
 from kubeling.cluster.settings.layout import Layout
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 
 

@@ -6,9 +6,9 @@ import pytest
 
 from kcore import __version__
 from scripts.chaos_runs.machines import Writer, meanwhile
-from scripts.imports import ROOT
-from scripts.lab.cluster import LabCluster, until
-from scripts.lab.machines import Lab
+from tests.lab.cluster import LabCluster, until
+from tests.lab.machines import Lab
+from tests.support.paths import ROOT
 from tests.support.releases import LAST, check_out
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.needs('history', 'lab')]

@@ -10,7 +10,7 @@ import pytest
 
 from kubeling.cluster.archives.saved import file
 from kubeling.testing import Cluster, run
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.manual.pages import blocks

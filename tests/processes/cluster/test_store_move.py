@@ -14,8 +14,8 @@ from kclient.errors import ApiError
 from kclient.kubeconfig import load
 from kcore.env import Env
 from scripts.chaos_runs.machines import meanwhile
-from scripts.lab.cluster import until
-from scripts.lab.live_files import content_of
+from tests.lab.cluster import until
+from tests.lab.live_files import content_of
 from tests.support.clusters import command_line
 from tests.support.etcd import PASSWORD, running
 from tests.support.hush import hushed

@@ -31,8 +31,8 @@ from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import condition_is, is_pod_ready, name_of
 from kubeling.cluster.directory.processes import STOPPING, running_process, wait_for_exit
 from kubeling.cluster.settings.layout import Layout
-from scripts.lab.live_files import paths_matching
-from scripts.lab.waiting import WITHIN_S, until_sync
+from tests.lab.live_files import paths_matching
+from tests.lab.waiting import WITHIN_S, until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.hush import hushed, leaks
 from tests.support.paths import ROOT

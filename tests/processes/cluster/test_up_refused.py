@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.kapi.lockouts import dead_webhook
 
 CULPRIT = 'validatingwebhookconfiguration/down'

@@ -10,7 +10,7 @@ import urllib.request
 import pytest
 
 from kubeling.cluster.settings.layout import PROGRAMS
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.certificates import Authority
 from tests.support.clusters import LocalCluster
 from tests.support.hush import hushed

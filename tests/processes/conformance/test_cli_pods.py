@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 
 conformance = pytest.mark.conformance

@@ -11,7 +11,7 @@ import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, PODS, SECRETS, SERVICEACCOUNTS, SERVICES
 from kcore.meta.objects import Obj
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.clusters import LocalCluster
 from tests.support.conformance.pods import PATIENTLY, World, condition, ended, first, says
 from tests.support.conformance.scenarios import Ends, Scenario, Scenarios

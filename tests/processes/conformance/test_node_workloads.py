@@ -10,7 +10,7 @@ import pytest
 from kcontrol.kinds import JOBS, REPLICATIONCONTROLLERS
 from kcore.meta.gvk import CONFIGMAPS, PODS, REPLICASETS, Resource
 from kcore.meta.objects import Obj, get_condition
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.clusters import LocalCluster
 from tests.support.conformance.pods import PATIENTLY, World, condition, first, open_world, says
 from tests.support.conformance.scenarios import Ends, Scenario, Scenarios

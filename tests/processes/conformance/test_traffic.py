@@ -17,7 +17,7 @@ import pytest
 from kclient.errors import ApiError
 from kcore.meta.gvk import DEPLOYMENTS, ENDPOINTSLICES, NODES, PODS, SERVICES
 from kcore.meta.objects import Obj
-from scripts.lab import waiting
+from tests.lab import waiting
 from tests.support.clusters import LocalCluster
 from tests.support.conformance.pods import PATIENTLY, WITHIN_S, World, condition, says
 from tests.support.conformance.scenarios import Ends, Scenarios

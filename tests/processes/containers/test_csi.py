@@ -17,7 +17,7 @@ from kcore.meta.gvk import (
     SECRETS,
     VOLUMEATTACHMENTS,
 )
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.containers.csi_driver import KUBELET, ZONE, Driver, as_map
 from tests.support.containers.loop_devices import CLAIMED, RAW, claim, device
 from tests.support.containers.nodes import NODE, soon

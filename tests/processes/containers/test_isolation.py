@@ -12,7 +12,7 @@ import pytest
 
 from kcore.meta.gvk import CONFIGMAPS
 from kcore.tracing.syscalls import SYSCALL_NUMBERS
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.conformance.pods import ended, first, says
 from tests.support.containers.isolation import built, secured
 from tests.support.registry.content import Entry, directory, link

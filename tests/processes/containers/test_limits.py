@@ -8,7 +8,7 @@ from kcore.meta.gvk import PODS
 from kcore.meta.objects import is_pod_finished, uid_of
 from knode.runtime.limit_files import UNLIMITED
 from knode.runtime.shim.state import STATE_FILE, latest
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, ended, first
 from tests.support.containers.limits import HEAP, READ, RESIZED, check_limits_usage_and_resize, limited
 from tests.support.containers.volumes import host_paths, mounted

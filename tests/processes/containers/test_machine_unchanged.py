@@ -11,7 +11,7 @@ from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.env import Env
 from knode.images.layers.removal import remove_tree
-from scripts.lab.localcluster import OFFLINE
+from tests.lab.localcluster import OFFLINE
 from tests.support.conformance.pods import World, condition, ended
 from tests.support.own_machine import own_machine
 from tests.support.paths import ROOT

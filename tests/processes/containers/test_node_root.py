@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMECLAIMS, PERSISTENTVOLUMES
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, says
 from tests.support.containers.volumes import host_paths, mounted
 

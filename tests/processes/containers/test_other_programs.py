@@ -13,7 +13,7 @@ from kcore.contracts.ingress import INGRESSES
 from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import get_condition
 from knode.node.linux.loopback import outer_address
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.containers.private import serve
 
 DIAL = """

@@ -11,7 +11,7 @@ from kcore.env import Env
 from kcore.meta.gvk import SECRETS, SERVICES
 from kubeling.cluster.pki import certificates as pki
 from kubeling.cluster.pki import credentials
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, World
 from tests.support.containers.refusals import AS_UBUNTU
 from tests.support.containers.servers import VALIDATING, WEBHOOK, probed, refusal

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS
-from scripts.lab.live_files import paths_matching
+from tests.lab.live_files import paths_matching
 from tests.support.clusters import LocalCluster
 from tests.support.conformance.pods import first, open_world
 from tests.support.containers.fixtures import ORDINARY, Pods

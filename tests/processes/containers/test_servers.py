@@ -12,7 +12,7 @@ from kcore.env import Env
 from kcore.meta.gvk import PODS, SECRETS, SERVICES
 from kubeling.cluster.pki import certificates as pki
 from kubeling.cluster.pki import credentials
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, WITHIN_S, World, condition, first, says
 from tests.support.containers.servers import VALIDATING, WEBHOOK, patiently, probed, refusal
 from tests.support.hush import hushed

@@ -2,7 +2,7 @@
 
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, PODS
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 WRITER = 'trap exit TERM; cd /data; n=0; while echo >>$((n % 500)); do n=$((n + 1)); [ $n = 500 ] && echo busy; done'
 """Appends to 500 files in turn. At any moment their sizes fall, by one byte at most."""

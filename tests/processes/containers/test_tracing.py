@@ -10,8 +10,8 @@ from kcore.contracts.programs import ENFORCE_LABEL
 from kcore.meta.gvk import EVENTS, NAMESPACES, PERSISTENTVOLUMECLAIMS, SECRETS
 from knode.pods.memory_volumes import LINK
 from knode.runtime.shim.state import STATE_FILE, latest
-from scripts.lab.live_files import content_of, paths_below
-from scripts.lab.waiting import until
+from tests.lab.live_files import content_of, paths_below
+from tests.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, first
 from tests.support.containers.isolation import secured
 from tests.support.containers.volumes import host_paths, mounted

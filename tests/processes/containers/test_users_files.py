@@ -13,8 +13,8 @@ from types import SimpleNamespace
 import pytest
 
 from kcore.meta.gvk import EVENTS
-from scripts.lab.localcluster import OFFLINE
-from scripts.lab.waiting import until
+from tests.lab.localcluster import OFFLINE
+from tests.lab.waiting import until
 from tests.support import subordinate
 from tests.support.conformance.pods import ended, first, open_world
 from tests.support.containers import random_files

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, ended, first, says
 from tests.support.containers.isolation import built
 from tests.support.containers.loop_devices import CLAIMED, claim

@@ -12,8 +12,8 @@ import pytest
 
 from kcore.contracts.clusterset import prefix_of, with_prefix
 from kubeling.cluster.settings.layout import DNS_PORT
-from scripts.lab.cluster import LabCluster, until
-from scripts.lab.machines import Lab
+from tests.lab.cluster import LabCluster, until
+from tests.lab.machines import Lab
 from tests.support.clusters import IS_PRIVATE, MODE
 from tests.support.containers import prober
 from tests.support.containers.policies import settled

@@ -5,9 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from scripts.comparison import sides
-from scripts.lab.rawclient import Request
-from scripts.lab.upstream import SERVICE_CIDR, Side
+from tests.lab.rawclient import Request
+from tests.lab.upstream import SERVICE_CIDR, Side
+from tests.twin import sides
 
 CORE = '/api/v1/namespaces/default'
 

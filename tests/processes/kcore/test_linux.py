@@ -16,7 +16,7 @@ from kingress.routing import certificates
 from knode.node.linux import host
 from knode.runtime import remains
 from kubeling.packages import PACKAGES
-from scripts.imports import ROOT
+from tests.support.paths import ROOT
 
 LACKING = {
     'os': r'memfd_create|pidfd_open|copy_file_range|P_PIDFD|MFD_\w+|RWF_\w+',

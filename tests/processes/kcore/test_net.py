@@ -9,7 +9,7 @@ import pytest
 
 from kcore.env import Env, net
 from kcore.network import http
-from scripts.lab.machines import Lab
+from tests.lab.machines import Lab
 
 pytestmark = pytest.mark.both_loops
 

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 
 PROGRAM = """
 import asyncio, contextlib, resource, socket, ssl, sys

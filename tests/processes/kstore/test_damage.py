@@ -23,7 +23,7 @@ from kstore.engine.layers import Engine, Layer, Table
 from kstore.errors import Corrupt, Refused, StoreError
 from kstore.ops import backup
 from kubeling.cluster.directory.intact import has_data
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kstore.damage import overwrite
 from tests.support.kstore.fixtures import flushed
 

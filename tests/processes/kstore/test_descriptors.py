@@ -11,7 +11,7 @@ import pytest
 
 from kstore.client import StoreClient
 from kstore.wire import Hello, Role
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.paths import ROOT
 from tests.support.ports import free_port
 

@@ -21,7 +21,7 @@ from kubeling.store import (
     Timeout,
     Unreachable,
 )
-from scripts.lab.waiting import until, until_sync
+from tests.lab.waiting import until, until_sync
 from tests.support import loops
 from tests.support.paths import ROOT
 

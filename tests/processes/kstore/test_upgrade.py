@@ -20,7 +20,7 @@ from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Table
 from kstore.errors import Refused
 from kstore.ops import backup
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kstore.damage import overwrite
 from tests.support.kstore.fixtures import LocalStores, flushed
 from tests.support.releases import COMMITS, LAST, check_out

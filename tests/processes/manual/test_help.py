@@ -6,7 +6,7 @@ import sys
 
 import click
 
-from scripts.lab.localcluster import OFFLINE
+from tests.lab.localcluster import OFFLINE
 from tests.support.paths import ROOT
 
 

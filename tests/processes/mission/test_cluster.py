@@ -7,7 +7,7 @@ import aiohttp
 import pytest
 
 from kubeling.client import CONFIGMAPS, Client, Env, load_kubeconfig
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.clusters import LocalCluster
 from tests.support.ports import port_base
 

@@ -10,7 +10,7 @@ from kcore.env import Env
 from kubeling.cluster.container import image, sharing
 from kubeling.cluster.container.engine import Engine
 from kubeling.cluster.errors import ClusterError
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.needs import which
 from tests.support.platforms import quickstart
 from tests.support.platforms.docker import BASE, engine

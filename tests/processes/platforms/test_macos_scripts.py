@@ -12,7 +12,7 @@ import pytest
 
 from bench.catalogue import BENCHMARKS, NEEDS_LINUX
 from kubeling.cluster.directory.processes import wait_for_exit
-from scripts.lab.waiting import WITHIN_S, until_sync
+from tests.lab.waiting import WITHIN_S, until_sync
 from tests.support.commands import started
 from tests.support.paths import ROOT
 from tests.support.platforms.mac import PYTHON_ERRORS, Mac
@@ -21,7 +21,7 @@ from tests.support.terminals import Window
 
 LEAVES_A_DAEMON = """
 import signal, subprocess, sys, tempfile
-from scripts.lab import guard
+from tests.lab import guard
 
 guard.begin('script')
 tempfile.mkdtemp()
@@ -124,11 +124,11 @@ def test_a_script_that_needs_linux_says_so_in_one_line(mac):
         f'bench.api.against {ROOT}',
         'scripts.chaos_runs --cluster',
         'scripts.chaos_runs --machines 3',
-        'scripts.churn_run',
-        'scripts.compatibility',
-        'scripts.etcd_clients',
-        'scripts.everyday_run',
-        'scripts.soak_run',
+        'tests.endurance.churn',
+        'tests.outside.compatibility',
+        'tests.outside.etcd_clients',
+        'tests.endurance.everyday',
+        'tests.endurance.soak',
         'scripts.suite.run --full',
         'scripts.suite.run --job smoke',
         'scripts.suite.check',

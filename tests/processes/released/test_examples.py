@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from scripts.imports import ROOT
-from scripts.lab.localcluster import OFFLINE
+from tests.lab.localcluster import OFFLINE
+from tests.support.paths import ROOT
 from tests.support.releases import LAST, check_out
 from tests.support.testing.options import AS_A_USER
 from tests.support.testing.snippets import write_snippets

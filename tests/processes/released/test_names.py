@@ -7,8 +7,7 @@ from pathlib import Path
 import pytest
 
 from kcore import __version__
-from scripts.imports import ROOT
-from tests.support.paths import TESTS
+from tests.support.paths import ROOT, TESTS
 from tests.support.releases import LAST, check_out
 
 FOLDER = TESTS / 'released'

@@ -12,7 +12,7 @@ from types import ModuleType
 
 import pytest
 
-from scripts.imports import ROOT
+from tests.support.paths import ROOT
 
 
 @pytest.fixture

@@ -16,9 +16,9 @@ from kubeling.localstore.faulty import limit_files
 from kubeling.localstore.members import HEAL_S
 from scripts.chaos_runs.peer import EtcdCluster
 from scripts.chaos_runs.store import Cluster
-from scripts.lab.localcluster import ROOT
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.commands import started
+from tests.support.paths import ROOT
 
 
 def chaos(*flags: str) -> str:

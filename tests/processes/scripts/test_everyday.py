@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from scripts.everyday_run.rounds import Rounds
-from scripts.everyday_run.sequences import SEQUENCES
-from scripts.everyday_run.shell import BrokenExpectation, Clients, Shell
+from tests.endurance.everyday.rounds import Rounds
+from tests.endurance.everyday.sequences import SEQUENCES
+from tests.endurance.everyday.shell import BrokenExpectation, Clients, Shell
 from tests.support.commands import started
 from tests.support.kubectl import KUBECTL
 
@@ -23,7 +23,7 @@ def fake_kubectl(folder: Path, script: str, timeout_s: float = 60) -> Clients:
 
 def test_a_short_run_passes_and_leaves_nothing(tmp_path: Path) -> None:
     names = ['statefulset', 'rollout', 'crd']
-    with started(['-m', 'scripts.everyday_run', '--rounds=2', f'--kubectl={KUBECTL}', *names], tmp_path) as command:
+    with started(['-m', 'tests.endurance.everyday', '--rounds=2', f'--kubectl={KUBECTL}', *names], tmp_path) as command:
         assert command.wait() == 0, command.output()
         command.assert_nothing_is_left()
     assert re.findall(r'^(\S+) +2 +0 ', command.output(), re.MULTILINE) == names, command.output()

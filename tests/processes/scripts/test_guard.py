@@ -8,25 +8,25 @@ import psutil
 import pytest
 
 from knode.runtime import delegation
-from scripts.lab.live_files import paths_matching
-from scripts.lab.waiting import until_sync
+from tests.lab.live_files import paths_matching
+from tests.lab.waiting import until_sync
 from tests.support.commands import started
 
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGKILL)
 KUBERNETES = ('kube-apiserver',)
 SCRIPTS = {
     'chaos': ('-m scripts.chaos_runs', 'localstore.member', ()),
-    'soak': ('-m scripts.soak_run --nodes 5', 'cluster up', ()),
-    'everyday': ('-m scripts.everyday_run describe', 'cluster up', ('kubectl',)),
-    'twin': ('-m scripts.comparison', '--etcd-servers', KUBERNETES),
-    'etcd_clients': ('-m scripts.etcd_clients --only aetcd', '--initial-cluster', ()),
-    'compatibility': ('scripts/compatibility.py', 'cluster up', ('kubectl',)),
+    'soak': ('-m tests.endurance.soak --nodes 5', 'cluster up', ()),
+    'everyday': ('-m tests.endurance.everyday describe', 'cluster up', ('kubectl',)),
+    'twin': ('-m tests.twin', '--etcd-servers', KUBERNETES),
+    'etcd_clients': ('-m tests.outside.etcd_clients --only aetcd', '--initial-cluster', ()),
+    'compatibility': ('-m tests.outside.compatibility', 'cluster up', ('kubectl',)),
     'bench': ('-m bench watch', '-m kstore', ()),
 }
 """The arguments of each script, words in the command line of one of its servers, and what it needs."""
 OTHER_ENTRIES = {
-    'twin scenarios': ('-m scripts.comparison scenarios', '--etcd-servers', KUBERNETES),
-    'twin churn': ('-m scripts.comparison churn', '--etcd-servers', KUBERNETES),
+    'twin scenarios': ('-m tests.twin scenarios', '--etcd-servers', KUBERNETES),
+    'twin churn': ('-m tests.twin churn', '--etcd-servers', KUBERNETES),
     'corpus': ('scripts/corpus.py examples/hello', '-m kapi', ()),
     'bench.against': ('-m bench.against .', '-m kstore', ()),
     'bench.api.against': ('-m bench.api.against .', '-m kapi', ()),
@@ -41,7 +41,7 @@ CASES = [
 
 SCRIPT = """
 import signal, subprocess, sys, tempfile
-from scripts.lab import guard
+from tests.lab import guard
 
 guard.begin('script')
 tempfile.mkdtemp()
@@ -160,7 +160,7 @@ def test_a_script_whose_output_is_lost_does_its_work_and_cleans_up(lost, code, t
 
 WITH_A_CLUSTER = """
 import signal
-from scripts.lab import guard, localcluster
+from tests.lab import guard, localcluster
 
 guard.begin('script')
 with localcluster.cluster('--stores=1', '--nodes=1', '--example=hello'):

@@ -8,7 +8,8 @@ import psutil
 import pytest
 
 from kubeling.cluster.directory.processes import wait_for_exit
-from scripts.lab.machines import ROOT, Lab
+from tests.lab.machines import Lab
+from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.needs('lab')
 
@@ -49,7 +50,7 @@ def test_a_reboot_disconnects_a_network_that_the_kernel_has_not_freed_yet(tmp_pa
 
 def test_a_lab_ends_when_its_owner_is_killed(tmp_path):
     program = (
-        'import pathlib, sys; from scripts.lab.machines import Lab\n'
+        'import pathlib, sys; from tests.lab.machines import Lab\n'
         'with Lab(pathlib.Path(sys.argv[1])) as lab: lab.machine().start("sh", "-c", "echo; sleep 1000").wait()'
     )
     with subprocess.Popen([sys.executable, '-c', program, tmp_path], cwd=ROOT, stdout=subprocess.PIPE) as owner:

@@ -7,11 +7,11 @@ import pytest
 from bench.common import CannotRun, etcds
 from kcore.env import Env
 from kubeling.cluster.compat.envtest import assets
-from scripts.comparison.__main__ import main as twin
-from scripts.comparison.sides import new_side, start_ours
-from scripts.lab.genuine import require_real_cluster
-from scripts.lab.upstream import SERVICE_CIDR, SetupError, Side, program
-from scripts.lab.waiting import until_sync
+from tests.lab.genuine import require_real_cluster
+from tests.lab.upstream import SERVICE_CIDR, SetupError, Side, program
+from tests.lab.waiting import until_sync
+from tests.twin.__main__ import main as twin
+from tests.twin.sides import new_side, start_ours
 
 
 @pytest.fixture
@@ -77,7 +77,7 @@ def stand_ins(tmp_path, monkeypatch):
         wrapper.write_text(f'#!/bin/sh\nexec {file} "$@"\n')
         wrapper.chmod(0o755)
     program.cache_clear()
-    monkeypatch.setattr('scripts.lab.guard.begin', lambda name: None)  # it would take over this process's signals
+    monkeypatch.setattr('tests.lab.guard.begin', lambda name: None)  # it would take over this process's signals
     return tmp_path / 'path'
 
 
@@ -125,7 +125,7 @@ def our_kubeconfig():
     ],
 )
 def test_the_twin_refuses_kubelings_server_as_the_real_cluster(our_kubeconfig, tmp_path, monkeypatch, capsys, line):
-    monkeypatch.setattr('scripts.lab.guard.begin', lambda name: None)
+    monkeypatch.setattr('tests.lab.guard.begin', lambda name: None)
     assert twin(line.format(cluster=our_kubeconfig, file=tmp_path / 'answers').split()) == 2
     assert 'its API server is Kubeling' in capsys.readouterr().err
     assert not (tmp_path / 'answers').exists()

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from scripts.lab.localcluster import ROOT
+from tests.support.paths import ROOT
 
 
 @pytest.mark.needs('kube-apiserver')

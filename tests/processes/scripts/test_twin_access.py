@@ -2,9 +2,9 @@
 
 import pytest
 
-from scripts.comparison.chains.access.command import SUITE
-from scripts.comparison.chains.report import report
 from tests.support.paths import ROOT
+from tests.twin.chains.access.command import SUITE
+from tests.twin.chains.report import report
 
 
 @pytest.mark.parametrize(

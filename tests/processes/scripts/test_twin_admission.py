@@ -1,7 +1,7 @@
 """Our admission beside the recorded responses of kube-apiserver. `./scripts/twin admission` plays more seeds."""
 
-from scripts.comparison.chains.admission.command import SUITE
-from scripts.comparison.chains.report import report
+from tests.twin.chains.admission.command import SUITE
+from tests.twin.chains.report import report
 
 
 def test_admission_differs_from_the_real_server_only_as_listed():

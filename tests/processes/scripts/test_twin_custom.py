@@ -1,7 +1,7 @@
 """Our custom resources beside the recorded responses of kube-apiserver. `./scripts/twin custom` plays more seeds."""
 
-from scripts.comparison.chains.custom.command import SUITE
-from scripts.comparison.chains.custom.report import passes_silently, report
+from tests.twin.chains.custom.command import SUITE
+from tests.twin.chains.custom.report import passes_silently, report
 
 
 def test_histories_of_custom_resources_differ_from_the_real_server_only_as_listed():

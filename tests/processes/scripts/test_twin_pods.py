@@ -5,15 +5,15 @@ from contextlib import closing
 
 import pytest
 
-from scripts.comparison.pods import images
-from scripts.comparison.pods.answers import RECORDED, Answers
-from scripts.comparison.pods.command import RECORDED_SEEDS
-from scripts.comparison.pods.generator import generated
-from scripts.comparison.pods.scenario import written
-from scripts.comparison.pods.stage import Stage, our_cluster
-from scripts.comparison.pods.verdicts import judge
 from tests.support.registry.docker_registry import address
 from tests.support.registry.server import RegistryServer
+from tests.twin.pods import images
+from tests.twin.pods.answers import RECORDED, Answers
+from tests.twin.pods.command import RECORDED_SEEDS
+from tests.twin.pods.generator import generated
+from tests.twin.pods.scenario import written
+from tests.twin.pods.stage import Stage, our_cluster
+from tests.twin.pods.verdicts import judge
 
 __all__ = ['address']
 pytestmark = pytest.mark.needs('linux', 'busybox')

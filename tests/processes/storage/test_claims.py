@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster, port_bases  # noqa: F401 — fixture
 from tests.support.containers.fixtures import ORDINARY
 

@@ -15,7 +15,7 @@ from knode.localvolumes.export import Export
 from knode.localvolumes.pause import RECORD
 from knode.localvolumes.pauser import Pauser
 from knode.localvolumes.store import VolumeStore, stream_operation
-from scripts.lab.waiting import until, until_sync
+from tests.lab.waiting import until, until_sync
 from tests.support.pods import pod_directory
 
 

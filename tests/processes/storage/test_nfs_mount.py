@@ -14,7 +14,7 @@ from knode.localvolumes import mounting, nfs_mounts
 from knode.localvolumes.nfs_mounts import NfsExport
 from knode.node.errors import VolumeError
 from knode.pods.volumes.filesystems import as_root
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 pytestmark = pytest.mark.needs('root', 'mount')
 

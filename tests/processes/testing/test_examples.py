@@ -6,7 +6,8 @@ import sys
 
 import pytest
 
-from scripts.lab.localcluster import OFFLINE, ROOT
+from tests.lab.localcluster import OFFLINE
+from tests.support.paths import ROOT
 from tests.support.testing.options import AS_A_USER
 
 

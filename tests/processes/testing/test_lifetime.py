@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from kubeling.testing import Cluster, run
-from scripts.lab.localcluster import OFFLINE_NODE
+from tests.lab.localcluster import OFFLINE_NODE
 from tests.support.testing.leftovers import nothing_remains
 from tests.support.testing.objects import deployment, pod_spec
 

@@ -9,7 +9,7 @@ import sys
 import psutil
 import pytest
 
-from scripts.lab.localcluster import OFFLINE
+from tests.lab.localcluster import OFFLINE
 from tests.support.kubectl import path_without_kubectl
 from tests.support.paths import ROOT
 from tests.support.testing.leftovers import processes_below

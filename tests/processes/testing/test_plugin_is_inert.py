@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kubeling.packages import PACKAGES
-from scripts.imports import ROOT
+from tests.support.paths import ROOT
 
 OLD = {
     'pytest 6': 'del pytest.StashKey, pytest.FixtureDef, pytest.Parser, pytest.Config, pytest.TestReport',

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from scripts.lab.localcluster import OFFLINE
+from tests.lab.localcluster import OFFLINE
 
 TESTS = """
 import subprocess

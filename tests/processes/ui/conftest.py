@@ -11,7 +11,7 @@ from playwright.sync_api import Browser, Page, expect
 from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig, load
 from kcore.env import Env
-from scripts.lab.browser import chromium, dashboard_link
+from tests.lab.browser import chromium, dashboard_link
 from tests.support.clusters import LocalCluster, port_bases
 
 __all__ = ['port_bases']

@@ -14,7 +14,7 @@ from playwright.sync_api import expect
 from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
 from kcore.logql.fields import level
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.hush import hushed
 from tests.support.ui.steps import (

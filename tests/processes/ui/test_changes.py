@@ -8,7 +8,7 @@ from playwright.sync_api import Page, Route, expect
 from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
 from kcore.meta.objects import Obj
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.ui.steps import SHOP, WEB, Visit, button, expected, go, half_a_minute_later, retype, see
 
 pytestmark = pytest.mark.needs('chromium')

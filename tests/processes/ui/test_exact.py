@@ -10,9 +10,9 @@ from playwright.sync_api import expect
 from kclient.blocking import manifests
 from kclient.blocking.http import Http
 from kcore.meta.objects import Obj
-from scripts.lab.localcluster import ROOT
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
+from tests.support.paths import ROOT
 from tests.support.ui import awkward
 from tests.support.ui.edits import check_one_edit, fields
 from tests.support.ui.steps import MERGE, Visit, act, button, go, open_tab, retype, see

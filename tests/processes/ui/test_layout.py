@@ -8,7 +8,7 @@ from playwright.sync_api import expect
 
 from kclient.blocking.http import Http
 from kclient.kubeconfig import ClientConfig
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.ui.steps import MERGE, SHOP, Visit, button, go, see
 
 pytestmark = pytest.mark.needs('chromium')

@@ -7,7 +7,7 @@ from playwright.sync_api import Page, expect
 
 from kclient.blocking.http import Http
 from kcore.meta.objects import Obj
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.ui.steps import MERGE, SHOP, Visit, act, button, expected, go, open_tab, retype, see
 

@@ -19,7 +19,7 @@ from kcore.network.dialer import Dialer
 from kcore.network.http2 import frames
 from kcore.network.http2.streams import STREAMS_MAX
 from kcore.network.streamed import Streamed
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 pytestmark = pytest.mark.both_loops
 

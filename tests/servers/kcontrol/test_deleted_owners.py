@@ -7,7 +7,7 @@ import pytest
 from kcontrol.kinds import CRONJOBS, DAEMONSETS, JOBS, STATEFULSETS
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, ENDPOINTS, REPLICASETS, SERVICES
 from kcore.meta.objects import owner_ref
-from scripts.lab.localcluster import workload
+from tests.lab.localcluster import workload
 from tests.support.plane import Plane, run_virtually
 
 META = {'name': 'app', 'namespace': 'default'}

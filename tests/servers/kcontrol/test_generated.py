@@ -1,11 +1,11 @@
 """Our controllers beside the recorded answers of the real ones. `./scripts/twin controllers` plays more seeds."""
 
-from scripts.comparison.generated.answers import RECORDED, RECORDED_SEEDS, Answers
-from scripts.comparison.generated.generator import case_of
-from scripts.comparison.generated.planes import on_ours
-from scripts.comparison.generated.verdict import KNOWN, judge
-from scripts.comparison.generated.written import WRITTEN
 from tests.support.paths import ROOT
+from tests.twin.generated.answers import RECORDED, RECORDED_SEEDS, Answers
+from tests.twin.generated.generator import case_of
+from tests.twin.generated.planes import on_ours
+from tests.twin.generated.verdict import KNOWN, judge
+from tests.twin.generated.written import WRITTEN
 
 CASES = [*WRITTEN, *map(case_of, RECORDED_SEEDS[:61])]
 

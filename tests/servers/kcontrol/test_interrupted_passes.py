@@ -1,4 +1,4 @@
-"""Controllers whose pass is cut off between two writes. `scripts.controller_faults` searches for such cases."""
+"""Controllers whose pass is cut off between two writes. `tests.outside.controller_faults` searches for such cases."""
 
 import pytest
 

@@ -10,11 +10,11 @@ from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from kubeling.testing import Cluster
 from kubeling.testing.runner import run
-from scripts.comparison.scenarios.answers import RECORDED, Answers
-from scripts.comparison.scenarios.metrics import serving
-from scripts.comparison.scenarios.play import SCENARIOS
-from scripts.comparison.scenarios.record import differences, pairs, record
-from scripts.comparison.scenarios.stage import perform
+from tests.twin.scenarios.answers import RECORDED, Answers
+from tests.twin.scenarios.metrics import serving
+from tests.twin.scenarios.play import SCENARIOS
+from tests.twin.scenarios.record import differences, pairs, record
+from tests.twin.scenarios.stage import perform
 
 REAL = Answers.load(RECORDED)
 SETTINGS = {'api': {'addons': False}, 'manager': {'node_monitor_grace_period_s': 15}}

@@ -10,7 +10,7 @@ import pytest
 
 from kcore.contracts.ingress import STREAMROUTES
 from kingress.routing import certificates
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support import loops
 from tests.support.kingress.gateways import address_of, backends, gateway, route
 from tests.support.kingress.lab import Lab, connect, reply

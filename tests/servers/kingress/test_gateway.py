@@ -18,7 +18,7 @@ from kcore.contracts.ingress import (
 )
 from kcore.meta.gvk import NAMESPACES, SERVICES
 from kingress.plan.routes import ignored_fields
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.kingress.gateways import WEB, gateway, grant, https, listeners, problems, route, rule, verdict
 from tests.support.kingress.lab import HTTP, NET, Lab, fetch
 

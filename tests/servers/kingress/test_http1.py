@@ -11,7 +11,7 @@ import pytest
 import websocket
 
 from kcore.contracts.ingress import INGRESSES
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.kingress.lab import Lab, ask, connect, fetch, reply
 
 GET = b'GET / HTTP/1.1\r\nHost: x\r\n'

@@ -12,7 +12,7 @@ from kcore.contracts.balancer import INGRESS_CLIENT, entries_of
 from kcore.contracts.ingress import INGRESSCLASSES, INGRESSES
 from kcore.contracts.machines import ROLE_LABEL
 from kcore.meta.gvk import NODES, SERVICES
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.kingress.lab import HTTP, HTTPS, INGRESS, PODS, Lab, fetch, rules, to
 
 feature = pytest.mark.routing

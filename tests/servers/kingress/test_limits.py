@@ -17,7 +17,7 @@ from kingress.plan.shares import LIMITS
 from kingress.routing import certificates, filters, passwords
 from kingress.routing.messages import Request
 from kingress.routing.patterns import covering_pattern, regex
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.kingress.gateways import WEB, gateway, https, listeners, route, rule
 from tests.support.kingress.lab import NGINX, PATIENCE_S, Lab, fetch, rules
 

@@ -9,7 +9,7 @@ import pytest
 import websocket
 
 from kcore.contracts.ingress import GRPCROUTES
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.kingress.gateways import WEB, filter_list, gateway, grant, https, route, rule
 from tests.support.kingress.lab import HTTP, HTTPS, INGRESS, PATIENCE_S, Lab, ask, connect
 

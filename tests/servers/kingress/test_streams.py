@@ -13,7 +13,7 @@ import pytest
 from kcore.contracts.ingress import INGRESSES, STREAMROUTES
 from kingress.proxy import datagrams
 from kingress.proxy.hello import HELLO_BYTES_MAX
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.kingress.gateways import address_of, backends, gateway, https, listeners, route, rule
 from tests.support.kingress.lab import HTTP, HTTPS, PATIENCE_S, PODS, Lab, connect, fetch
 from tests.support.ports import free_port

@@ -10,7 +10,7 @@ import pytest
 from kcore.env import Env
 from kstore.errors import BadRequest, Compacted, Corrupt
 from kstore.ops import backup
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 Stores = Callable[..., Awaitable[Any]]
 

@@ -8,7 +8,7 @@ from kubeling.cluster.plan import STORE_CLIENT
 from kubeling.cluster.settings.layout import Layout, host_and_port
 from kubeling.cluster.settings.model import ClusterSettings
 from kubeling.store import StoreClient, Unreachable, connect_to_cluster
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kstore.fixtures import LocalStores
 from tests.support.ports import port_base
 

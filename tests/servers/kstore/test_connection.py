@@ -18,7 +18,7 @@ from kstore.model import NO_END, RangeFlag
 from kstore.mvcc.encoding import Scope
 from kstore.raft.messages import Entry, EntryKind
 from kstore.wire import FrameReader, Hello, Op, Role, Stream, frame, pack, success, unpack
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 
 class Pipe(asyncio.Transport):

@@ -12,7 +12,7 @@ from kstore.errors import Refused
 from kstore.member.histories import PADDED_BYTES
 from kstore.ops import backup
 from kstore.server import Unusable
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 
 async def start_and_end(store, member):

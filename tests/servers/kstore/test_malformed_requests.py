@@ -13,7 +13,7 @@ from kstore.errors import BadRequest
 from kstore.member.admin import Admin
 from kstore.member.router import Router
 from kstore.wire import OK, Hello, Op, Role, frame, pack, unpack
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 from tests.support.kstore.fixtures import LocalStores
 
 REQUEST_ID = 7

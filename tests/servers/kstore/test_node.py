@@ -14,7 +14,7 @@ from kstore.raft.errors import LeadershipLost, LogCorrupt, LogFull, NotLeader, P
 from kstore.raft.messages import Entry, Message, MessageType
 from kstore.replication.logwriter import LASTING_S
 from kstore.replication.node import Node
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.sim.kstore.node_world import DATA, SimCluster
 
 Body = Callable[[SimCluster], Coroutine[Any, Any, None]]

@@ -9,7 +9,7 @@ from kstore.errors import Refused
 from kstore.member.histories import HistoryCheck
 from kstore.member.member import Member
 from kstore.model import Do
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from kstore.client import StoreClient
 from kstore.client.link import ClientLink
 from kstore.errors import BadRequest, Compacted, Refused, Timeout
 from kstore.member.admin import Admin
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.sim.kstore.store_world import StoreWorld
 
 Stores = Callable[..., Awaitable[Any]]

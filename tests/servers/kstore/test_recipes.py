@@ -8,7 +8,7 @@ import pytest
 
 from kstore.model import Do
 from kstore.recipes import Barrier, Election, Lock, LockLost, Session
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 pytestmark = pytest.mark.both_loops
 

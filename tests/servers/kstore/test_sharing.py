@@ -15,7 +15,7 @@ from kstore.model import Do
 from kstore.mvcc import txn
 from kstore.state.session import SESSIONS_BYTES_MAX
 from kstore.wire import Op, frame, pack, split_result
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kstore.etcdapi.simulated import simulated
 from tests.support.sim.kstore.store_world import PORT
 

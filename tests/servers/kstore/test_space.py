@@ -19,7 +19,7 @@ from kstore.engine.layers import Engine, Table
 from kstore.errors import Corrupt, NoSpace
 from kstore.member.space import Space
 from kstore.model import Do
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kstore.etcdapi.simulated import Simulated, simulated
 from tests.support.sim.kstore.store_world import StoreWorld
 

@@ -28,7 +28,7 @@ from kstore.errors import (
 from kstore.model import NO_END, Do, Event, Relation, Target, WatchBatch
 from kstore.mvcc.operations import VALUE_BYTES_MAX
 from kstore.wire import Op
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 from tests.support.ports import free_port
 
 Stores = Callable[..., Awaitable[Any]]

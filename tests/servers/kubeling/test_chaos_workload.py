@@ -6,7 +6,7 @@ from kcore import tasks
 from kcore.meta.gvk import CONFIGMAPS
 from kubeling.chaos.churn import Churn
 from kubeling.chaos.workload import Workload
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 
 @pytest.mark.kubeling

@@ -10,8 +10,8 @@ import pytest
 
 import kubeling
 from kstore.client.watchstream import Owner
-from scripts.imports import ROOT
 from tests.support.kstore.fixtures import LocalStores
+from tests.support.paths import ROOT
 
 PAGE = (ROOT / 'docs/python-api.md').read_text()
 MODULES = [name for name in kubeling.__all__ if name != '__version__']

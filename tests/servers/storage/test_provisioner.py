@@ -26,7 +26,7 @@ from knode.localvolumes import keeper, operations, trees
 from knode.localvolumes.store import VolumeStore
 from knode.node.config import NodeConfig
 from knode.runtime.shim.state import STATE_FILE
-from scripts.lab.live_files import paths_matching
+from tests.lab.live_files import paths_matching
 from tests.support.kcontrol.fixtures import pki  # noqa: F401 — fixture
 from tests.support.knode.gaps import NodeGaps, assert_reported
 from tests.support.plane import run_virtually

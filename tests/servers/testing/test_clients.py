@@ -17,7 +17,7 @@ import pytest
 
 from kubeling.testing import Cluster, UsageError
 from kubeling.testing.clients import library, selection
-from scripts.imports import ROOT
+from tests.support.paths import ROOT
 from tests.support.testing.objects import obj, pod
 
 DECISION = next(ROOT.glob('docs/decisions/*-private-names-*.md')).read_text()

@@ -7,7 +7,7 @@ from kcore.contracts.ingress import INGRESSES
 from kcore.env import RealDisk
 from kcore.meta.gvk import CRDS
 from kubeling.gaps import GapPolicy, GapReport
-from scripts.lab.localcluster import workload
+from tests.lab.localcluster import workload
 
 STRICT = GapPolicy(is_strict=True, accepted=frozenset({Gap.SIMULATED_PODS}))
 RBAC = 'rbac.authorization.k8s.io'

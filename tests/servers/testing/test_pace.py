@@ -12,10 +12,10 @@ from kcore.contracts.pace import DELAYS
 from kcore.meta.gvk import CONFIGMAPS, CRDS, ENDPOINTSLICES, PODS, SERVICES, Resource
 from kcore.meta.objects import is_pod_ready
 from kubeling.testing import Cluster, UsageError
-from scripts.comparison.races import control_plane, node
-from scripts.comparison.races.answers import RECORDED, Answers
-from scripts.comparison.races.attempt import LIMIT_S, Attempt
-from scripts.comparison.races.command import RACES
+from tests.twin.races import control_plane, node
+from tests.twin.races.answers import RECORDED, Answers
+from tests.twin.races.attempt import LIMIT_S, Attempt
+from tests.twin.races.command import RACES
 
 PACED = pytest.mark.kubeling(pace='kubernetes', nodes=1, seed=1)
 

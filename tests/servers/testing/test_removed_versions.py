@@ -3,7 +3,7 @@
 from kcore.meta.gvk import Resource
 from kubeling.gaps import TEST_CLUSTERS, GapReport
 from kubeling.testing import Cluster
-from scripts.comparison.cases._objects import thing, things
+from tests.twin.cases._objects import thing, things
 
 CRDS = Resource('apiextensions.k8s.io', 'v1', 'customresourcedefinitions', 'CustomResourceDefinition', namespaced=False)
 THINGS = Resource('verbs.example', 'v2', 'things', 'Thing', namespaced=True)

@@ -13,7 +13,7 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, PODS
 from kcore.meta.objects import Obj
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.clusters import LocalCluster
 
 WITHIN_S = 90.0

@@ -1,7 +1,7 @@
 """Pods with limits, and programs that read them."""
 
 from kcore.meta.gvk import PODS
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, first, says
 
 READ = """

@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 NODE = 'node-1'
 soon = partial(until, every_s=0.1)

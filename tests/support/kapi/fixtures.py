@@ -26,7 +26,7 @@ from kapi.storage.urls import open_storage
 from kcore import tasks
 from kcore.env import Env
 from kcore.meta.objects import Obj
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 from tests.support.certificates import Authority
 
 

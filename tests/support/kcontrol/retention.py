@@ -11,7 +11,7 @@ from kcontrol.controllers.gc import reconcile as collector
 from kcontrol.kinds import JOBS, STATEFULSETS
 from kcontrol.scheduler import cycle
 from kcore.meta.gvk import DEPLOYMENTS, SERVICES
-from scripts.lab.localcluster import workload
+from tests.lab.localcluster import workload
 from tests.support.knode.fleet.simulator import with_fleet
 
 CONTAINERS = (dict, list, set, deque)

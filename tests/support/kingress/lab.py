@@ -39,7 +39,7 @@ from kcore.network.serving import serving_app
 from kingress.controller import Controller
 from kingress.dial import from_host
 from kingress.routing import certificates
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.ports import free_port
 
 NET = f'127.{224 + os.getpid() % 16}.{os.getpid() // 16 % 256}'

@@ -15,7 +15,7 @@ from kcore.env import Env
 from kcore.meta.gvk import NODES
 from kubeling.cluster.pki import certificates as pki
 from kubeling.cluster.pki import credentials
-from scripts.lab.localcluster import OFFLINE
+from tests.lab.localcluster import OFFLINE
 from tests.support.paths import ROOT
 from tests.support.ports import free_port
 

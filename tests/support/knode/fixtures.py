@@ -18,7 +18,7 @@ from knode.runtime.driver import NS_PER_SECOND, Capabilities, ContainerRecord, C
 from knode.runtime.facts import AttemptFacts
 from knode.runtime.process import ProcessDriver
 from knode.runtime.shim.contract import CONTAINER_VARIABLE
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 NOW = 1_800_000_000.0
 

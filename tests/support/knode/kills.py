@@ -37,8 +37,8 @@ from knode.runtime import cgroups
 from knode.runtime.remains import end_all
 from knode.runtime.shim.contract import CONTAINER_VARIABLE
 from knode.runtime.shim.state import latest
-from scripts.lab.live_files import paths_below, paths_matching
-from scripts.lab.waiting import until
+from tests.lab.live_files import paths_below, paths_matching
+from tests.lab.waiting import until
 from tests.support import loops
 from tests.support.knode.agent_world import World, connected, pod
 from tests.support.registry.fixture import LocalRegistry

@@ -19,7 +19,7 @@ from knode.pods.workers import Workers
 from knode.server.access import AccessControl
 from knode.server.api import NodeServer
 from knode.server.streams.spdy import DATA, PING, RST_STREAM, SYN_REPLY, SYN_STREAM, Frame, Spdy
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 
 
 class Client:

@@ -19,7 +19,7 @@ from kstore.datadir import PEER_HISTORIES
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
 from kstore.mvcc.store import Store
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.ports import free_port
 
 

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.needs import which
 from tests.support.paths import ROOT
 

@@ -4,7 +4,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from scripts.lab.localcluster import OFFLINE
+from tests.lab.localcluster import OFFLINE
 
 COMMAND_TIMEOUT_S = 200
 PYTHON_ERRORS = ('Traceback', 'error: unexpected', 'not on macOS')

@@ -13,7 +13,7 @@ from kcore.contracts.federation import EXPORTS, POLICIES
 from kcore.contracts.localvolumes import LOCALVOLUMES
 from kcore.contracts.programs import HELLO, POD_NETWORK_ANNOTATION
 from kcore.meta.gvk import CONFIGMAPS, ENDPOINTS, EVENTS, NAMESPACES, PODS, SERVICES, Resource
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, World
 from tests.support.tenants.world import MARKER, ROLES, Refused, tenant
 

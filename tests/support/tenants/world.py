@@ -14,7 +14,7 @@ from kclient.kubeconfig import load
 from kcore.contracts.programs import ENFORCE_LABEL, POD_NETWORK_ANNOTATION
 from kcore.env import Env
 from kcore.meta.gvk import NAMESPACES, PODS, SERVICEACCOUNTS, Resource
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.clusters import LocalCluster
 from tests.support.conformance.pods import PATIENTLY, World, first
 from tests.support.servers import serving

@@ -18,7 +18,7 @@ import pytest
 
 from kubeling.cluster.access.environment import CLUSTER_VARIABLES
 from kubeling.guard.variables import without_guard
-from scripts.lab.localcluster import OFFLINE
+from tests.lab.localcluster import OFFLINE
 from tests.support.paths import ROOT
 
 ANSWER = b'{"major": "1", "minor": "34", "gitVersion": "v1.34.0", "kind": "ConfigMap", "apiVersion": "v1"}'

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from kclient.election import LeaderElector, Observer, Timing, claim
 from kclient.errors import Deposed, NotFound
 from kcore.tasks import causes, start_essential
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 QUICK = Timing(0.6, 0.4, 0.05)
 PATIENT = Timing(600, 400, 0.05)

@@ -23,7 +23,7 @@ from kclient.events import (
 from kclient.kubeconfig import ClientConfig
 from kcore import tasks
 from kcore.sim import World
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 NOW = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 POD = {'apiVersion': 'v1', 'kind': 'Pod', 'metadata': {'name': 'p', 'namespace': 'default', 'uid': '1'}}

@@ -16,7 +16,7 @@ from kcore import steps, tasks
 from kcore.meta.gvk import CONFIGMAPS, PODS
 from kcore.steps import SteppedJob
 from kcore.tasks import stop
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 
 def config(name: str, value: str = '') -> dict:

@@ -4,7 +4,7 @@ import asyncio
 from unittest.mock import Mock
 
 from kcore.env.accepting import shed_when_idle
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 
 async def test_a_connection_in_the_reserve_is_ended_once_it_is_idle_and_has_sent_everything(monkeypatch):

@@ -12,7 +12,7 @@ import pytest
 from kcore.env.loop import Loop
 from kcore.network.trust import foreign_client
 from kcore.tasks import stop
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 PATIENCE_S = 30
 

@@ -9,7 +9,7 @@ from kstore.errors import NoLeader, StoreError
 from kstore.member.contention import RELEASE_SHARE, Contention
 from kstore.member.tickets import Ticket
 from kstore.wire import Op
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 KEY = b'/k'
 LOST = b'lost'

@@ -2,8 +2,8 @@
 
 import pytest
 
-from scripts.churn_run.samples import MEMORY, Sample
-from scripts.churn_run.verdict import all_series, restarted
+from tests.endurance.churn.samples import MEMORY, Sample
+from tests.endurance.churn.verdict import all_series, restarted
 
 SHAPES = {
     'a sawtooth': (lambda minute: minute % 15, True),

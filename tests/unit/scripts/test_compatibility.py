@@ -1,6 +1,6 @@
-"""The page that `scripts/compatibility.py` writes."""
+"""The page that `python -m tests.outside.compatibility` writes."""
 
-from scripts import compatibility
+from tests.outside.compatibility import __main__ as compatibility
 
 
 def test_a_new_report_keeps_the_single_runs(monkeypatch):

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from scripts.lab.live_files import open_files, paths_below, paths_matching, stats_of
+from tests.lab.live_files import open_files, paths_below, paths_matching, stats_of
 
 
 @pytest.fixture

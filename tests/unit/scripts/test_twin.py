@@ -5,14 +5,14 @@ from datetime import UTC, datetime
 import pytest
 
 from kcore.meta.times import format_time
-from scripts.comparison import churn, known
-from scripts.comparison.compare import LENIENT, judge
-from scripts.comparison.report import Report
-from scripts.comparison.session import Case, Exchange
-from scripts.comparison.shrink import shrink
-from scripts.lab.localcluster import ROOT
-from scripts.lab.rawclient import Answer, Request
-from scripts.lab.upstream import SERVICE_CIDR
+from tests.lab.rawclient import Answer, Request
+from tests.lab.upstream import SERVICE_CIDR
+from tests.support.paths import ROOT
+from tests.twin import churn, known
+from tests.twin.compare import LENIENT, judge
+from tests.twin.report import Report
+from tests.twin.session import Case, Exchange
+from tests.twin.shrink import shrink
 
 NOW = format_time(datetime.now(UTC))
 UID = '0a1b2c3d-0000-4000-8000-00000000000{}'

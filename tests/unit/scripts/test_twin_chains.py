@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from scripts.comparison.chains.access.listed import LISTED as OF_ACCESS
-from scripts.comparison.chains.admission.listed import LISTED
-from scripts.comparison.chains.custom.command import SUITE as CUSTOM
-from scripts.comparison.chains.outcomes import Outcome, Recording
-from scripts.comparison.chains.report import report
-from scripts.comparison.chains.verdicts import judge
 from tests.support.paths import ROOT
+from tests.twin.chains.access.listed import LISTED as OF_ACCESS
+from tests.twin.chains.admission.listed import LISTED
+from tests.twin.chains.custom.command import SUITE as CUSTOM
+from tests.twin.chains.outcomes import Outcome, Recording
+from tests.twin.chains.report import report
+from tests.twin.chains.verdicts import judge
 
 
 def invalid(*fields):

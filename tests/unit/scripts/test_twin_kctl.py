@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from scripts.comparison.kctl import acceptance, differences
-from scripts.comparison.kctl.confinement import confined, verb_of
-from scripts.comparison.kctl.shell import UNKNOWN, kubectl_lines
+from tests.twin.kctl import acceptance, differences
+from tests.twin.kctl.confinement import confined, verb_of
+from tests.twin.kctl.shell import UNKNOWN, kubectl_lines
 
 SCRIPT = """
 NS=shop

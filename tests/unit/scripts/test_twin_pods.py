@@ -8,14 +8,14 @@ from collections import Counter
 
 import pytest
 
-from scripts.comparison.pods.answers import RECORDED, Answers
-from scripts.comparison.pods.command import REAL_RUNS, RECORDED_SEEDS
-from scripts.comparison.pods.generator import generated
-from scripts.comparison.pods.planted import FAULTS
-from scripts.comparison.pods.scenario import build, written
-from scripts.comparison.pods.verdicts import TOLERANCE_S, Difference, Verdict, agree, fisher, judge, known_differences
 from tests.support.paths import ROOT
 from tests.support.rig import VirtualNode
+from tests.twin.pods.answers import RECORDED, Answers
+from tests.twin.pods.command import REAL_RUNS, RECORDED_SEEDS
+from tests.twin.pods.generator import generated
+from tests.twin.pods.planted import FAULTS
+from tests.twin.pods.scenario import build, written
+from tests.twin.pods.verdicts import TOLERANCE_S, Difference, Verdict, agree, fisher, judge, known_differences
 
 
 def test_every_scenario_has_two_real_runs_that_reached_their_end():

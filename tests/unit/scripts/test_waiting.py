@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from kcore.sim import World
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 
 @pytest.mark.parametrize(('look_s', 'pause_s'), [(0, 0.1), (0.3, 0.6), (5, 1)], ids=['cheap', 'expensive', 'blocked'])

@@ -8,7 +8,7 @@ from collections.abc import Callable
 import pytest
 import yaml
 
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.paths import ROOT
 

@@ -6,8 +6,8 @@ import urllib.request
 
 import pytest
 
-from scripts.lab.localcluster import KCTL
-from scripts.lab.waiting import until_sync
+from tests.lab.localcluster import KCTL
+from tests.lab.waiting import until_sync
 from tests.support.kctl.verbs.like_kubectl.proxies import started
 from tests.support.paths import ROOT
 

@@ -10,7 +10,7 @@ from kclient.errors import ApiError
 from kcore.contracts.certificates import TRUST_BUNDLES
 from kcore.meta.gvk import EVENTS
 from kcore.meta.objects import Obj
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, World, says
 from tests.support.conformance.scenarios import together
 from tests.support.signer import Signer, anchor, bundle, mounting, own, signing, trusted

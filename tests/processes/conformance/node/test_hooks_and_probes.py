@@ -10,7 +10,7 @@ import pytest
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
 from kcore.meta.times import parse_time
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, WITHIN_S, World, condition, first, says
 from tests.support.conformance.scenarios import together
 

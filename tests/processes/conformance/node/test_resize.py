@@ -9,7 +9,7 @@ import pytest
 from kcore.meta import quantity
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.conformance.pods import PATIENTLY, World, condition
 from tests.support.conformance.scenarios import together
 

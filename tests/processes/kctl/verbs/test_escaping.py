@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from scripts.lab.localcluster import OFFLINE
+from tests.lab.localcluster import OFFLINE
 
 HOSTILE = 'a\x1b[2J\x07\x9b\rz'
 SHOWN = r'a^[[2J\u0007\u009b\r'

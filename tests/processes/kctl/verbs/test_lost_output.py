@@ -13,8 +13,8 @@ import pytest
 from kctl.main import cli
 from kctl.terminal import FINISH, ONLY_PRINT
 from kubeling.cluster.directory.processes import wait_for_exit
-from scripts.lab.localcluster import OFFLINE
-from scripts.lab.waiting import WITHIN_S, until_sync
+from tests.lab.localcluster import OFFLINE
+from tests.lab.waiting import WITHIN_S, until_sync
 from tests.support.commands import HEEDING
 from tests.support.servers import serving
 from tests.support.terminals import Window

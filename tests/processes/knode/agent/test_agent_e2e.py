@@ -14,8 +14,8 @@ from kclient.api import Client
 from kclient.errors import ClientError
 from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, PODS, SECRETS
 from knode.runtime.shim.state import latest
-from scripts.lab.live_files import content_of
-from scripts.lab.waiting import until
+from tests.lab.live_files import content_of
+from tests.lab.waiting import until
 from tests.support.clusters import IS_PRIVATE
 from tests.support.hush import hushed
 from tests.support.knode import kills

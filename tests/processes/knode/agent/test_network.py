@@ -16,7 +16,7 @@ from kclient.api import Client
 from kcore.contracts.balancer import RESERVED_ANNOTATION
 from kcore.meta.gvk import ENDPOINTSLICES, EVENTS, NODES, PODS, SERVICES
 from knode.node.config import NodeConfig
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.knode.agent_world import NODE, World, connected, pod
 from tests.support.knode.kills import bury
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kubeling.cluster.supervisor.pod_ends import kill_pods
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.knode.agent_world import World, connected, pod
 
 

@@ -12,8 +12,8 @@ from knode.pods.memory_volumes import LINK
 from knode.pods.model import Start
 from knode.pods.plan import decide_actions
 from kubeling.cluster.supervisor.pod_ends import kill_pods
-from scripts.lab.live_files import content_of, paths_below
-from scripts.lab.waiting import until
+from tests.lab.live_files import content_of, paths_below
+from tests.lab.waiting import until
 from tests.support.damage import YEAR_S, flip_bit
 from tests.support.hush import hushed
 from tests.support.knode.agent.fixtures import client, running, wait_for, world  # noqa: F401 — fixtures

@@ -14,7 +14,7 @@ from knode.images.catalogue import host_environment
 from knode.images.environments import ENTRY_PY
 from knode.images.store import ImageStore
 from knode.node.errors import ImageError
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 
 WHEEL = {
     'demo.py': 'WORD = "hello"\n',

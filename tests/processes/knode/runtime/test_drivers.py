@@ -24,7 +24,7 @@ from knode.runtime.registry import make_drivers
 from knode.runtime.scripts import SCRIPT_PREFIX
 from knode.runtime.shim.contract import CONTAINER_VARIABLE
 from knode.runtime.simulated import SimulatedDriver
-from scripts.lab.waiting import WITHIN_S, until
+from tests.lab.waiting import WITHIN_S, until
 
 COMMANDS = {
     'lasts': ('sleep', '1000'),

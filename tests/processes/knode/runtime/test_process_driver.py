@@ -17,7 +17,7 @@ from knode.runtime.driver import Handle, Streams
 from knode.runtime.process import ProcessDriver
 from knode.runtime.remains import end_all
 from knode.runtime.shim.state import STATE_BYTES_MAX, latest
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 
 pytestmark = [pytest.mark.parametrize('rig', ['own', 'machine'], indirect=True), pytest.mark.repetition('rig')]
 """Each test runs with PID namespaces, and as on a kernel that gives none."""

@@ -12,7 +12,7 @@ from kctl.verbs.lib.local_connection import LocalConnection
 from kctl.verbs.lib.tunnel import Tunnel
 from knode.server.streams import portforward
 from knode.server.streams.spdy import RST_STREAM, control_frame, data_frame
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 from tests.support.knode.streams import node
 from tests.support.relay_ends import (
     accept,

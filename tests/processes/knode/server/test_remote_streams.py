@@ -18,9 +18,9 @@ from yarl import URL
 
 from knode.server.streams import portforward, remote, spdy_remote, stalls
 from knode.server.streams.spdy import PING, control_frame, data_frame
-from scripts.comparison.pods.connections import connect
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 from tests.support.knode.streams import node
+from tests.twin.pods.connections import connect
 
 __all__ = ['node']
 V4 = 'v4.channel.k8s.io'

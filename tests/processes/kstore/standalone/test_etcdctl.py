@@ -9,7 +9,7 @@ import shlex
 
 import pytest
 
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kstore.standalone.members import Members, etcdctl, spawn_etcdctl
 
 pytestmark = pytest.mark.needs('etcd')

@@ -10,10 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 
-from scripts.lab.etcd import EtcdMembers
-from scripts.lab.rawclient import Request
-from scripts.lab.upstream import Side, start_api_server
-from scripts.lab.waiting import until_sync
+from tests.lab.etcd import EtcdMembers
+from tests.lab.rawclient import Request
+from tests.lab.upstream import Side, start_api_server
+from tests.lab.waiting import until_sync
 from tests.support.certificates import Authority
 from tests.support.kstore.tls import trusting
 

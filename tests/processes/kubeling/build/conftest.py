@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from knode.images.layers.removal import remove_tree
-from scripts.lab.localcluster import OFFLINE
+from tests.lab.localcluster import OFFLINE
 from tests.support import subordinate
 from tests.support.builds import NOT_ISOLATED, TRACED, Built
 from tests.support.containers.fixtures import ORDINARY

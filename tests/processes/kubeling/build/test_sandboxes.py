@@ -11,7 +11,7 @@ import pytest
 
 from knode.images.layers.removal import remove_tree
 from kubeling.build import shared_memory
-from scripts.lab.live_files import open_files
+from tests.lab.live_files import open_files
 from tests.support.builds import BOTH_SANDBOXES, ONE_ID
 from tests.support.containers.refusals import AS_GVISOR, AS_PODMAN, AS_UBUNTU, WITH_MASKED_PROC, WITHOUT_PTRACE
 from tests.support.hush import hushed

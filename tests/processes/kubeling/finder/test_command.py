@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from scripts.lab.localcluster import OFFLINE, ROOT
+from tests.lab.localcluster import OFFLINE
+from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.timeout(400)
 LIFE = """

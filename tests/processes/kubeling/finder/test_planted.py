@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from kubeling.finder import Options, Progress, Result, Severity, Verdict, find, replay
-from scripts.lab.localcluster import ROOT
 from tests.support.finder import CRD, write_tree
+from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.timeout(400)
 COMMAND = [sys.executable, str(ROOT / 'tests/support/planted_operator.py')]

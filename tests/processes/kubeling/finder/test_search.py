@@ -19,8 +19,8 @@ from kubeling.finder.running.cluster import FinderCluster
 from kubeling.finder.running.recorder import Recorder
 from kubeling.finder.running.workers import Failure, Workers
 from kubeling.testing import UsageError, run
-from scripts.lab.localcluster import ROOT
 from tests.support.finder import CRD, SITE, deployment, write_tree
+from tests.support.paths import ROOT
 
 EXAMPLE = ROOT / 'examples/operators/planted-bugs'
 OPERATOR = """

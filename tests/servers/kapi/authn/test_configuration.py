@@ -7,7 +7,7 @@ from structlog.testing import capture_logs
 
 from kcore import tasks
 from kcore.bad_setting import BadSetting
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kapi.logins import Provider, bearer, reviewed, service, who
 
 

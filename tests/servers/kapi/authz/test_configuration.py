@@ -13,7 +13,7 @@ from kapi import configfile
 from kapi.authz.configuration import parse
 from kcore import tasks
 from kcore.features.gates import gates_of
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.wire import server
 
 PODS = '/api/v1/pods'

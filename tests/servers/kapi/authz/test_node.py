@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from kcore.contracts.localvolumes import LOCALVOLUMES
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.hush import hushed
 from tests.support.kapi.crd.fixtures import acting
 

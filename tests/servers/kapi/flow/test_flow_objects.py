@@ -7,7 +7,7 @@ from typing import Any
 
 from kapi.loops import bootstrap, flows
 from kcore import tasks
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 GROUP = '/apis/flowcontrol.apiserver.k8s.io/v1'
 LEVELS = f'{GROUP}/prioritylevelconfigurations'

@@ -18,7 +18,7 @@ from kcore import tasks
 from kcore.features.choice import INHERITED_RELEASE, RequestedChoice
 from kcore.features.gates import gates_of
 from kcore.meta.gvk import PODS
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kapi.server.settings import settings
 from tests.support.kapi.storage.drivers import setting
 from tests.support.kapi.stored import STORED, fill, migrate

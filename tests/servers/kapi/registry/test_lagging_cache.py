@@ -11,7 +11,7 @@ from kapi.loops import repair
 from kapi.loops.definitions import DefinitionLoop
 from kapi.registry.addresses import PORTS
 from kapi.registry.own import OwnWrites
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 from tests.support.kapi.storage.lagging import Lagging
 
 CORE = '/api/v1/namespaces/default'

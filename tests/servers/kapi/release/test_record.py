@@ -12,7 +12,7 @@ from kcore import tasks
 from kcore.features.choice import CHECK_PATH, RELEASE_PATH, ReleaseChoice, load
 from kcore.features.gates import gates_of
 from kcore.meta.gvk import CONFIGMAPS
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kapi.server.settings import settings
 from tests.support.ports import free_port
 

@@ -22,7 +22,7 @@ from kcore.network.http2 import fields, frames
 from kcore.network.http2.frames import Code, frame
 from kcore.network.served_request import UNREAD_BYTES_MAX, HttpRequest
 from kcore.network.streamed import Streamed
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 CM = '/api/v1/namespaces/default/configmaps'
 

@@ -9,7 +9,7 @@ import aiohttp
 import pytest
 
 from kingress.routing import certificates
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 from tests.support.relay_ends import accept
 from tests.support.tcp_steps import reset
 

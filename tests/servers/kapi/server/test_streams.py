@@ -15,7 +15,7 @@ from yarl import URL
 
 from kcore.env import Env
 from kcore.network.switching import Address, UpgradedResponse, dial_upgrade, take_over
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 
 PODS = '/api/v1/namespaces/default/pods'
 

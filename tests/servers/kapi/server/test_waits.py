@@ -11,7 +11,7 @@ from aiohttp import web
 from kapi.loops.apiservices import ApiServices
 from kcore import tasks
 from kcore.network.switching import UpgradedResponse, take_over
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kapi.admission.webhooks import CORE, configuration, hook, install
 from tests.support.kapi.rights import rule, user_with
 

@@ -9,7 +9,7 @@ import structlog
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 
 HEAD = b'POST /api/v1/namespaces/default/configmaps HTTP/1.1\r\nHost: x\r\n'
 JSON = HEAD + b'Content-Type: application/json\r\n'

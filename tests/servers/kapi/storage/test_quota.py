@@ -3,7 +3,7 @@
 import pytest
 
 from kapi.storage.urls import open_storage
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kstore.fixtures import LocalStores
 
 CORE = '/api/v1/namespaces/default'

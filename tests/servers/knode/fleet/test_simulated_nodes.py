@@ -24,7 +24,7 @@ from knode.network.proxy.plan import usable_addresses
 from knode.pods.statuses import _Reported
 from kubeling.cluster.lifecycle.simulated import delete_surplus
 from kubeling.cluster.reports.progress import Progress
-from scripts.lab.localcluster import workload
+from tests.lab.localcluster import workload
 from tests.support.knode.fleet.simulator import with_fleet
 from tests.support.knode.gaps import NodeGaps, assert_reported
 

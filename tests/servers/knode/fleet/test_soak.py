@@ -8,9 +8,9 @@ import pytest
 
 from kcore.meta.gvk import CONFIGMAPS, PODS
 from kubeling.cluster.errors import ClusterError
-from scripts.soak_run import __main__ as soak
-from scripts.soak_run import churn as soak_churn
-from scripts.soak_run.memory import trend_mb
+from tests.endurance.soak import __main__ as soak
+from tests.endurance.soak import churn as soak_churn
+from tests.endurance.soak.memory import trend_mb
 from tests.support.knode.fleet.simulator import with_fleet
 
 

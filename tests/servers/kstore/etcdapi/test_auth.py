@@ -22,7 +22,7 @@ from kstore.etcdapi import passwords
 from kstore.etcdapi.core import EtcdApi
 from kstore.member.verify import _dated_hash
 from kstore.wire import LEVEL, FrameReader, Hello, Op, Peer, Role, cluster_id, frame, pack, unpack
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.certificates import Authority
 from tests.support.kstore.etcdapi.auth import BOTH, ask, perm
 from tests.support.kstore.etcdapi.simulated import Simulated, simulated

@@ -21,7 +21,7 @@ from kstore.errors import BadRequest, Refused
 from kstore.ops import backup
 from kstore.standalone import identity, presence
 from kstore.wire import LEVEL, Hello, Role
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.certificates import Authority
 from tests.support.kstore.standalone.members import Members
 

@@ -10,7 +10,7 @@ from kcore.env import Env
 from kcore.network.grpc.status import GrpcError
 from kstore.etcdfile import rows
 from kstore.ops import backup
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kstore.standalone.members import Members
 from tests.support.kstore.standalone.snapshots import ALL, everything, fill, restore
 

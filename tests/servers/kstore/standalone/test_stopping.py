@@ -13,7 +13,7 @@ from kstore.engine.disk import LmdbBackend
 from kstore.errors import Corrupt
 from kstore.member import shutdown
 from kstore.server import Unusable
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 
 async def leader_of(members, name):

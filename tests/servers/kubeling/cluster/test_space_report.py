@@ -5,7 +5,7 @@ from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.reports.space import shortages
 from kubeling.cluster.settings.layout import Layout, host_and_port
 from kubeling.cluster.settings.model import ClusterSettings
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kstore.fixtures import LocalStores
 from tests.support.ports import free_port
 

@@ -9,7 +9,7 @@ from kstore.client import StoreClient
 from kstore.model import Do, prefix_end
 from kstore.mvcc.reading import AnswerLimits
 from kstore.mvcc.store import Store
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kstore.etcdapi.simulated import simulated
 from tests.support.sim.kstore.store_world import PORT
 

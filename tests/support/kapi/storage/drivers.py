@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from kapi.storage.base import Batch, Event, Versioned
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 
 PODS = '/registry/pods/'
 

@@ -11,7 +11,7 @@ from kcore.meta.gvk import NODES, PODS, Resource
 from kcore.meta.objects import get_condition, name_of
 from knode.fleet.config import FleetConfig
 from knode.fleet.simulator import simulate
-from scripts.lab.localcluster import workload
+from tests.lab.localcluster import workload
 from tests.support.plane import Plane, run_virtually
 
 CONTROLLERS = ('serviceaccount', 'nodelifecycle', 'tainteviction', 'deployment', 'replicaset', 'ttl', 'nodeipam')

@@ -4,7 +4,7 @@ import tempfile
 from pathlib import Path
 
 from knode.runtime.driver import ImageRoot, Limits, Mount
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 LIMITS = Limits(cpu_milli=1500, memory_bytes=1 << 29)
 

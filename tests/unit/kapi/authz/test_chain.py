@@ -18,7 +18,7 @@ from kcore import tasks
 from kcore.bad_setting import BadSetting
 from kcore.features.gates import DEFAULT, gates_of
 from kcore.network.proxy_choice import ProxyChoice
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kapi.cached import StoppedClock
 
 ADA = User('ada')

@@ -18,7 +18,7 @@ from kapi.storage.codec import encode
 from kapi.storage.urls import open_storage
 from kapi.storage.watchers import SERVED_AT_ONCE, SMALL_GROUP, replay_events
 from kcore import tasks
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 POD = next(k for k in KINDS if (k.resource.group, k.resource.plural) == ('', 'pods'))
 PODS = '/registry/pods/'

@@ -17,7 +17,7 @@ from kcore.network.http2 import frames
 from kcore.network.http2.connection import CONNECTION_WINDOW
 from kcore.network.http2.streams import CREDIT_MAX
 from kcore.sim import World
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.grpc_paths import grpc_path  # noqa: F401 — fixture
 from tests.support.wires import Wire, damaged
 

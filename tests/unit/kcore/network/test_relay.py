@@ -15,7 +15,7 @@ from kcore.network.switching import DuplexStream, join
 from kcore.tasks import stop
 from kingress.routing import certificates
 from kubeling.cluster.machines.balancer import Balancer
-from scripts.lab.waiting import WITHIN_S, until
+from tests.lab.waiting import WITHIN_S, until
 from tests.support.relay_ends import accept, check_backlog_is_delivered, check_first_end_ends_both, flood, read_to_end
 from tests.support.tcp_steps import compare_with_direct, direct_connection, reset
 

@@ -13,7 +13,7 @@ from kcore.env.net import RealNetwork
 from kcore.network import request_heads
 from kcore.network.request_heads import HEAD_BYTES_MAX
 from kcore.network.serving import serving_app
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 pytestmark = pytest.mark.both_loops
 

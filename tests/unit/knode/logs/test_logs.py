@@ -11,7 +11,7 @@ from knode.logs.live.records import LogOptions
 from knode.runtime.disk import of_pod
 from knode.runtime.shim import logs
 from knode.runtime.shim.logs import LINE_BYTES_MAX, LineSplitter, LogFile
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 
 NS = 1_700_000_000_123_456_789
 

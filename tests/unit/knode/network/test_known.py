@@ -15,7 +15,7 @@ from kcore.tasks import start_detached, stop
 from knode.network import known
 from knode.network.policy import saved
 from knode.node.linux.permits import Permit
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.kapi.iterations import calls_by_iteration
 
 

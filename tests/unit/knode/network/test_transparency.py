@@ -9,7 +9,7 @@ import pytest
 
 from kcore.env.readiness import wait_readable
 from knode.network.proxy import relay, sockets
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.knode.network.mesh.addresses import NEAR
 from tests.support.knode.network.mesh.pair import PORT
 from tests.support.tcp_steps import Side, compare_with_direct, reset

@@ -18,7 +18,7 @@ from knode.node.config import NodeConfig
 from knode.node.keeper import NodeKeeper
 from knode.node.release import persist_gates
 from knode.node.status import PRESSURE_CONDITIONS, node_status, simulated_machine, transitions
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 
 CALM = {**dict.fromkeys(PRESSURE_CONDITIONS, 'False'), 'Ready': 'True'}
 

@@ -19,7 +19,7 @@ from knode.pods.static.manifest import (
     static_pod,
 )
 from knode.pods.static.source import StaticSource
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 from tests.support.damage import unreadable
 
 NOW = datetime(2026, 1, 2, tzinfo=UTC)

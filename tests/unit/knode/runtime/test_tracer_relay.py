@@ -9,7 +9,7 @@ import pytest
 from knode.network.proxy.sockets import unsent_bytes
 from knode.runtime.tracer.sockets import joining
 from knode.runtime.tracer.sockets.relay import Relays
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
 from tests.support.tcp_steps import compare_with_direct, reset
 
 

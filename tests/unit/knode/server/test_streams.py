@@ -13,7 +13,7 @@ from kcore.network.serving import serving_app
 from knode.server.streams.channels import V5, Channels
 from knode.server.streams.remote import exit_status
 from knode.server.streams.spdy import DATA, DICTIONARY, PING, SYN_STREAM, Spdy, SpdyError, control_frame, data_frame
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 
 
 def test_the_spdy_compression_dictionary_matches_the_specification():

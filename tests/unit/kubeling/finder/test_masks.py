@@ -11,8 +11,8 @@ from kubeling.finder.judging.records import Effect, Event, Key, Record
 from kubeling.finder.judging.variations import Played, judge
 from kubeling.finder.model import Course, Variation
 from kubeling.finder.results import Severity
-from scripts.lab.localcluster import ROOT
 from tests.support.finder_records import EMPTY, effects, run, run_after_step, secret, site
+from tests.support.paths import ROOT
 
 Write = str | tuple[str, Obj]
 WEB = Key('sites', 'default', 'web')

@@ -2,7 +2,7 @@
 
 import pytest
 
-from scripts.comparison.kctl import acceptance
+from tests.twin.kctl import acceptance
 
 VERDICTS = {
     'delete namespace default': 'accepted',

@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from kubeling.testing import Cluster
-from scripts.lab.localcluster import OFFLINE, OFFLINE_NODE
+from tests.lab.localcluster import OFFLINE, OFFLINE_NODE
 from tests.support.kubectl import KUBECTL
 
 ON_HOST = '--overrides={"spec":{"hostNetwork":true,"terminationGracePeriodSeconds":0}}'

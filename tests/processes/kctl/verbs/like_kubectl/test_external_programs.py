@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from scripts.lab.localcluster import OFFLINE
+from tests.lab.localcluster import OFFLINE
 from tests.support.hush import hushed
 from tests.support.kctl.verbs.like_kubectl.files import config_map
 from tests.support.kubectl import KUBECTL

@@ -5,7 +5,7 @@
 
 import pytest
 
-from scripts.comparison.kctl import applies
+from tests.twin.kctl import applies
 
 
 @pytest.mark.needs('kubectl')

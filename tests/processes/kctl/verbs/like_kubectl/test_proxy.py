@@ -11,7 +11,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from scripts.lab.localcluster import KCTL
+from tests.lab.localcluster import KCTL
 from tests.support.certificates import Authority
 from tests.support.kctl.verbs.like_kubectl.proxies import started
 from tests.support.kubectl import KUBECTL

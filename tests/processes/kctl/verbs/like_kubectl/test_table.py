@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from scripts.comparison.kctl import lines, stage
-from scripts.comparison.kctl.variations import varied
 from tests.support.kctl.verbs.like_kubectl import rig
+from tests.twin.kctl import lines, stage
+from tests.twin.kctl.variations import varied
 
 ROWS = [pytest.param(row, id=row.line, marks=pytest.mark.needs(row.need)) for row in rig.rows()]
 

@@ -11,8 +11,8 @@ import pytest
 from kcore.contracts.balancer import entries_of, served_port
 from kcore.contracts.ingress import PROXY_SERVICE_LABELS
 from kcore.contracts.machines import NETWORK_ANNOTATION
-from scripts.lab.cluster import LabCluster, until
-from scripts.lab.machines import Lab
+from tests.lab.cluster import LabCluster, until
+from tests.lab.machines import Lab
 from tests.support.clusters import LOOPBACK, PRIVATE
 from tests.support.containers import prober
 from tests.support.containers.fixtures import ORDINARY

@@ -11,7 +11,7 @@ from knode.network.mesh.peers import Peer, Table
 from knode.network.mesh.routes import Routes
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.node import PrivateNetworkSettings
-from scripts.lab.machines import Lab
+from tests.lab.machines import Lab
 from tests.support.knode.network.netns.fixtures import IDS, name, pod
 
 __all__ = ['name', 'pod']

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from scripts.lab.cluster import LabCluster, until
-from scripts.lab.machines import Lab
+from tests.lab.cluster import LabCluster, until
+from tests.lab.machines import Lab
 
 pytestmark = [pytest.mark.timeout(400), pytest.mark.needs('lab')]
 

@@ -20,7 +20,7 @@ from knode.network.proxy.gate import Gate, may_reach
 from knode.network.proxy.model import Backend, Frontend, Plan, Target
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.knode.network.netns.echo import HOST, A, B, Echo
 from tests.support.tcp_steps import compare_with_direct
 

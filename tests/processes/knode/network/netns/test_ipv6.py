@@ -23,7 +23,7 @@ from knode.network.proxy.work import Work
 from knode.node.addresses import AddressPool
 from knode.node.errors import NetworkError
 from knode.node.linux.permits import API_CLIENT, Permit, merge_ranges
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support import loops
 from tests.support.knode.network.netns.fixtures import IDS
 

@@ -18,7 +18,7 @@ from knode.network.netns.networks import PodNetworks
 from knode.network.netns.spaces import keepers, this_machine
 from knode.node.errors import NetworkError
 from knode.node.linux.userns import UserIdMode
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.knode.network.netns.fixtures import IDS, Make, Pod, holders
 
 pytestmark = pytest.mark.needs('userns')

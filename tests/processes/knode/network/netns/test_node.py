@@ -25,7 +25,7 @@ from knode.network.proxy.work import Work
 from knode.node.addresses import AddressPool
 from knode.node.errors import NetworkError
 from knode.node.linux.permits import API_CLIENT
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.knode.network.netns.echo import HOST, Echo
 from tests.support.knode.network.netns.fixtures import IDS, holders
 

@@ -22,7 +22,7 @@ from knode.network.proxy.podside import PodSide
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
 from knode.node.addresses import AddressPool
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.knode.network.netns.fixtures import Make
 
 pytestmark = pytest.mark.needs('userns')

@@ -13,7 +13,7 @@ from knode.images.registry.manifests import MANIFEST_BYTES_MAX
 from kubeling.build.registry import api, documents, sweep, uploads
 from kubeling.build.registry.errors import Refusal
 from kubeling.build.registry.storage import Storage
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.registry.content import DOCKER_MANIFEST, INDEX, MANIFEST, digest_of
 
 ABC = digest_of(b'abc')

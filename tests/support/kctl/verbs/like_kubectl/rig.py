@@ -21,7 +21,7 @@ from kcore import goyaml
 from kcore.meta.objects import Obj
 from kctl.main import main
 from kctl.verbs.lib.targets import PAGE
-from scripts.lab.localcluster import KCTL
+from tests.lab.localcluster import KCTL
 from tests.support.kctl.verbs.like_kubectl import files, proxies
 from tests.support.kctl.verbs.like_kubectl.relay import Relay, Request
 from tests.support.kubectl import KUBECTL

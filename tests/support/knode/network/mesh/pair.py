@@ -21,7 +21,7 @@ from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.knode.network.mesh.addresses import CLIENT, FAR, NEAR, POD, VIP
 
 PORT = 14_000 + os.getpid() // 20 % 2_000

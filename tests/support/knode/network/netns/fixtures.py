@@ -15,7 +15,7 @@ from kcore.env import Env
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.spaces import keepers, this_machine
 from knode.node.linux import userns
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 IDS = userns.best_user_id_mode()
 INMATE = Path(__file__).parent / 'inmate.py'

@@ -20,7 +20,7 @@ from typing import Any
 from kcore.etcd import messages as pb
 from kcore.etcd.methods import METHODS
 from kubeling.cluster.errors import ClusterError
-from scripts.lab.genuine import require_real_program
+from tests.lab.genuine import require_real_program
 from tests.support import loops
 from tests.support.kstore.etcdapi.differential import large
 from tests.support.kstore.etcdapi.differential.accounts import ROOT, USERS, Accounts

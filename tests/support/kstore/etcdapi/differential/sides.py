@@ -14,8 +14,8 @@ from kcore.env import Env
 from kcore.etcd import messages as pb
 from kcore.etcd.client import Client
 from kcore.network.grpc.status import GrpcError
-from scripts.lab.etcd import EtcdMembers
-from scripts.lab.waiting import until
+from tests.lab.etcd import EtcdMembers
+from tests.lab.waiting import until
 from tests.support.ports import free_port
 
 PATIENCE_S = 60.0

@@ -18,9 +18,9 @@ from kcore.statefile import read_state
 from kstore.datadir import PEER_HISTORIES
 from kubeling.cluster.machines import overview
 from kubeling.cluster.machines.plan import load_machine
-from scripts.lab.cluster import WAIT_S, LabCluster, until
-from scripts.lab.machines import Lab, LabError
-from scripts.lab.waiting import until_sync
+from tests.lab.cluster import WAIT_S, LabCluster, until
+from tests.lab.machines import Lab, LabError
+from tests.lab.waiting import until_sync
 from tests.support import loops
 from tests.support.clusters import MODE
 from tests.support.kubeling.cluster.machines.witness import Witness, stateful_set

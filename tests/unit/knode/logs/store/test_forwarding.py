@@ -10,7 +10,7 @@ from aiohttp import web
 from kcore.tasks import start_detached, stop
 from knode.logs.store.forward import LogForwarder
 from knode.node.config import NodeConfig
-from scripts.lab.waiting import WITHIN_S
+from tests.lab.waiting import WITHIN_S
 from tests.support.knode.logs.store.fixtures import Node, numbers
 from tests.support.proxies import set_proxies
 from tests.support.wire import server

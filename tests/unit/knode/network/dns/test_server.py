@@ -26,7 +26,7 @@ from knode.network.dns.corefile import parse
 from knode.network.dns.forward import DnsForwarder
 from knode.network.dns.server import DnsServer
 from knode.network.dns.zone import Answer, Record, Zone, ZoneSources
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support.cost import steps
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'

@@ -19,7 +19,7 @@ from knode.network.mesh.streams import Stream
 from knode.network.proxy.ingress import targets
 from knode.network.proxy.model import Backend, Frontend, Plan, Target
 from knode.network.proxy.plan import DNS_SERVICE
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support import loops
 from tests.support.knode.network.mesh.addresses import CLIENT, FAR, NEAR, NET, POD, VIP
 from tests.support.knode.network.mesh.pair import PORT

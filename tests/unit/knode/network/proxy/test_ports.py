@@ -19,7 +19,7 @@ from knode.network.proxy.plan import API_SERVICE, DNS_SERVICE
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import CHUNK_BYTES, Work
 from knode.node.linux.loopback import UNKNOWN_CLIENT
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 VIP = f'{NET}.1'

@@ -23,7 +23,7 @@ from knode.network.proxy.model import Frontend, Health
 from knode.network.proxy.plan import NodeFacts
 from knode.network.proxy.proxier import SERVICE_INDEX, Proxier, service_of
 from knode.network.proxy.remote import Nowhere
-from scripts.lab.waiting import until
+from tests.lab.waiting import until
 from tests.support import loops
 from tests.support.knode.network.gaps import failing_cases
 

@@ -11,7 +11,7 @@ from kcore.env import Env
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import service
 from kubeling.cluster.settings.layout import MachineLayout
-from scripts.imports import ROOT
+from tests.support.paths import ROOT
 
 SOURCES = (
     'kapi',

@@ -10,8 +10,8 @@ import pytest
 
 from kcore.env import Env
 from knode.localvolumes.pause import is_paused, resume_abandoned
-from scripts.lab.localcluster import ROOT
-from scripts.lab.waiting import until_sync
+from tests.lab.waiting import until_sync
+from tests.support.paths import ROOT
 from tests.support.pods import pod_directory
 
 SAVER = """

@@ -6,8 +6,9 @@ import sys
 
 import pytest
 
-from scripts.lab.localcluster import OFFLINE, OFFLINE_NODE, ROOT
+from tests.lab.localcluster import OFFLINE, OFFLINE_NODE
 from tests.support.kubeling.cluster.archives.saved.craft import EXAMPLE, Craft
+from tests.support.paths import ROOT
 
 
 @pytest.mark.needs('userns')

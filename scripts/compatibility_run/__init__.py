@@ -1,1 +1,0 @@
-"""The checks that `scripts/compatibility.py` runs."""
