@@ -10,7 +10,7 @@
 - Each file beside them is one small tool, such as `tasks` or `log`.
 """
 
-__version__ = '0.9.0'
+__version__ = '0.10.0.dev0'
 
 
 def __getattr__(name: str) -> str:
