@@ -43,6 +43,10 @@ FILLERS = 100
 STORE_ERRORS = (StoreError, GrpcError, OSError)
 
 
+class BenchError(Exception):
+    """The operation that was to be measured failed."""
+
+
 class CannotRun(Exception):
     """A benchmark cannot be measured. The message tells the user why."""
 

@@ -17,10 +17,9 @@ from pathlib import Path
 
 import psutil
 
-from bench.common import Settings
+from bench.common import BenchError, Settings
 from bench.figures import Figures, emit
 from bench.images.traffic import WRK, nginx, nginx_config
-from bench.pods import BenchError
 from kclient.blocking.http import Http
 from kcore.meta.objects import Obj
 from tests.lab import progress

@@ -8,9 +8,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from bench.common import Settings
+from bench.common import BenchError, Settings
 from bench.figures import Figures, emit_each, reporting
-from bench.pods import BenchError
 from scripts.chaos_runs.machines import FAULTS, Writer, failed, meanwhile
 from tests.lab import progress
 from tests.lab.cluster import LabCluster

@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import json
 from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 import psutil
@@ -13,7 +12,6 @@ from bench.common import now
 from bench.figures import Figures, emit
 from bench.images.lab import Lab, processes_cpu_s
 from bench.images.start import SLEEP
-from bench.pods import Watcher, make_pod
 from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore.env import Env
@@ -30,26 +28,46 @@ TIMEOUT_S = 90.0
 KERNEL_MEMORY = ('SUnreclaim', 'KernelStack', 'PageTables', 'Percpu')
 
 
-@dataclass
 class Pods:
-    client: Client
-    watcher: Watcher
+    """Creates pods on the first node, and knows which have run."""
+
+    def __init__(self, client: Client) -> None:
+        self.client = client
+        self._running: set[str] = set()
+        self._changed = asyncio.Event()
+
+    async def watch(self) -> None:
+        version = (await self.client.list(PODS, 'default')).resource_version
+        while True:
+            async for event in self.client.watch(PODS, 'default', resource_version=version):
+                version = event.object['metadata']['resourceVersion']
+                if event.object.get('status', {}).get('phase') == 'Running':
+                    self._running.add(event.object['metadata']['name'])
+                    self._changed.set()
 
     async def run(self, names: Sequence[str], image: str, command: Sequence[str] = SLEEP) -> None:
+        container = {'name': 'c', 'image': image, 'imagePullPolicy': 'IfNotPresent', 'command': list(command)}
+        spec = {
+            'nodeName': 'node-1',
+            'terminationGracePeriodSeconds': 1,
+            'containers': [container],
+            'restartPolicy': 'Never',
+        }
         for name in names:
-            pod = make_pod(name, 'node-1', command)
-            pod['metadata']['labels']['name'] = name
-            pod['spec']['containers'][0] |= {'image': image, 'imagePullPolicy': 'IfNotPresent'}
-            await self.client.create(PODS, pod)
-        await asyncio.wait_for(self.watcher.until_running(set(names)), TIMEOUT_S)
+            metadata = {'name': name, 'namespace': 'default', 'labels': {'bench': 'pods', 'name': name}}
+            await self.client.create(PODS, {'metadata': metadata, 'spec': spec})
+        async with asyncio.timeout(TIMEOUT_S):
+            while not self._running.issuperset(names):
+                self._changed.clear()
+                await self._changed.wait()
 
 
 @contextlib.asynccontextmanager
 async def connected(data: Path) -> AsyncIterator[Pods]:
     env = Env.real()
     async with Client(load(data / 'kubeconfig', env), env, user_agent='bench') as client, asyncio.TaskGroup() as group:
-        pods = Pods(client, Watcher(client))
-        watching = start(group, 'watch', pods.watcher.run())
+        pods = Pods(client)
+        watching = start(group, 'watch', pods.watch())
         yield pods
         watching.cancel()
 

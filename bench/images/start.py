@@ -6,10 +6,9 @@ from pathlib import Path
 
 import psutil
 
-from bench.common import now
+from bench.common import BenchError, now
 from bench.figures import Figures, emit
 from bench.images.lab import Lab, processes_cpu_s, report_starts
-from bench.pods import BenchError
 from kcore.env import Env
 from knode.images.reference import parse_reference
 from knode.images.registry.keyring import Keyring

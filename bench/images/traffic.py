@@ -12,10 +12,10 @@ from pathlib import Path
 
 import psutil
 
+from bench.common import BenchError
 from bench.figures import Figures, emit
 from bench.images.lab import Lab
 from bench.images.pods import TIMEOUT_S, connected
-from bench.pods import BenchError
 from kcore.meta.gvk import PODS, SERVICES
 from kubeling.testing import LocalCluster
 from tests.lab.waiting import until

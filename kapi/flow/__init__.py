@@ -8,6 +8,6 @@ give a flood no more of the thread than valid requests would.
 An iteration costs some hundredths of a millisecond, which lowers a busy client's read rate. A flow that has been
 alone for about 0.1 s may start `turns.PLACES_ALONE` requests per iteration until another flow arrives.
 
-`python -m bench fairness` measures six kinds of flood. `/debug/api_priority_and_fairness/dump_priority_levels`,
-`…/dump_queues` and `…/dump_requests` show seats and waiting requests. The metrics are `apiserver_flowcontrol_*`.
+`/debug/api_priority_and_fairness/dump_priority_levels`, `…/dump_queues` and `…/dump_requests` show seats and waiting
+requests. The metrics are `apiserver_flowcontrol_*`.
 """

@@ -22,6 +22,7 @@ from kubeling.cluster.settings.layout import Layout
 from tests.endurance.churn import load, samples
 from tests.endurance.churn.verdict import JUDGED_MINUTES_MIN, SHORT_WINDOWS, all_series, restarted
 from tests.endurance.everyday.shell import BrokenExpectation, Clients, Shell
+from tests.endurance.level import growing
 from tests.lab import guard, localcluster, progress
 from tests.lab.systems import require_linux
 from tests.lab.verdicts import verdict
@@ -68,8 +69,7 @@ class Run:
     def show(self) -> None:
         rounds = len(self._samples)
         print(f'{rounds} rounds with {rounds * load.PODS_PER_ROUND} pods. The peaks of each third:')
-        for series in all_series(self._samples):
-            print(f'  {series.measure:15}{series.owner:14}{series.first:8.1f}{series.middle:8.1f}{series.last:8.1f}')
+        print(*all_series(self._samples), sep='\n')
 
     def judge(self) -> bool:
         verdicts = [
@@ -79,12 +79,7 @@ class Run:
         if self._samples[-1].seconds < JUDGED_MINUTES_MIN * 60:
             print(f'SKIP  level in the last third: it needs a run of at least {JUDGED_MINUTES_MIN} minutes')
         else:
-            growing = [
-                f'{series.measure} of {series.owner}: from {series.middle:.1f} to {series.last:.1f}'
-                for series in all_series(self._samples)
-                if not series.is_level
-            ]
-            verdicts.append(verdict('level in the last third', growing))
+            verdicts.append(verdict('level in the last third', growing(all_series(self._samples))))
         return all(verdicts)
 
 

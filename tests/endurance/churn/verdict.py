@@ -1,15 +1,10 @@
-"""Whether a cluster was level in the last third of its churn.
-
-A figure is level if its peak in the last third is no higher than its peak in the middle third, apart from a small
-allowance. Peaks are compared because logs and histories grow and are cut in turns. The first third is left out, so
-that a peak at the start cannot hide a leak.
-"""
+"""The figures of a churn that must be level, and the components that must keep their process."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from knode.network.netns import pool
 from tests.endurance.churn.samples import DESCRIPTORS, DISK, FILES, MEMORY, PROCESSES, SPARE, THREADS, Sample
+from tests.endurance.level import Series
 
 SHORT_WINDOWS = {
     'KAPI_EVENT_TTL_S': '60',
@@ -29,29 +24,13 @@ ALLOWED = {MEMORY: 2, DESCRIPTORS: 4, SPARE: pool.FETCHED, THREADS: 2, PROCESSES
 """The rise that counts as noise, such as the fragments of the heap or a probe that runs during a sample."""
 
 
-@dataclass(frozen=True)
-class Series:
-    """The peaks of one figure in the three thirds of a run."""
-
-    measure: str
-    owner: str
-    first: float
-    middle: float
-    last: float
-
-    @property
-    def is_level(self) -> bool:
-        return self.last - self.middle <= ALLOWED[self.measure]
-
-
 def all_series(samples: Sequence[Sample]) -> list[Series]:
     """The series of every figure. The thirds have equal numbers of rounds, since a leak grows with the rounds."""
-    thirds = [samples[len(samples) * n // 3 : len(samples) * (n + 1) // 3] for n in range(3)]
     found = []
-    for measure in ALLOWED:
+    for measure, allowed in ALLOWED.items():
         for owner in sorted({owner for sample in samples for owner in sample.figures[measure]}):
-            peaks = [max((sample.figures[measure].get(owner, 0) for sample in third), default=0) for third in thirds]
-            found.append(Series(measure, owner, *peaks))
+            values = [sample.figures[measure].get(owner, 0) for sample in samples]
+            found.append(Series.of(measure, owner, values, allowed))
     return found
 
 

@@ -2,9 +2,9 @@
 
     ./scripts/soak [--minutes 30] [--nodes 1000] [--seed S] [--rate 1]
 
-Workloads are created, scaled, rolled out and deleted all the time, and nodes fail and recover. During the first 40 % of
-the time, the leaders of the store, the controllers and the scheduler, and a simulator, get kill -9 in turn. Memory is
-judged over the second half (see memory.py). At the end the cluster must converge, and a restarted API server must
+Workloads are created, scaled, rolled out and deleted all the time, and nodes fail and recover. During the first third,
+the leaders of the store, the controllers and the scheduler, and a simulator, get kill -9 in turn. Memory must be
+level in the last third (see level.py). At the end the cluster must converge, and a restarted API server must
 find every acknowledged write in the store. Exit code 0 if all is well, 1 if not, 2 if the cluster did not come up.
 """
 
@@ -31,15 +31,21 @@ from kcore.env import Env
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.reports.status import kill_component
 from kubeling.cluster.settings.layout import Layout
+from tests.endurance.level import Series, growing
 from tests.endurance.soak.churn import Churn, Ledger
-from tests.endurance.soak.memory import ALLOWED_MB, JUDGED_S_MIN, SHORT_WINDOWS, peaks, trend_mb
 from tests.lab import guard, localcluster, progress
 from tests.lab.systems import require_linux
 from tests.lab.verdicts import verdict
 
 VICTIMS = ('store-leader', 'manager-leader', 'store-leader', 'simulator-1', 'scheduler-leader')
-KILLS_UNTIL, JUDGED_FROM = 0.4, 0.5
-"""The fractions of the run at which the kills stop and the judging of memory begins."""
+KILLS_UNTIL = 1 / 3
+"""The fraction of the run at which the kills stop, so that no restart can hide a leak."""
+JUDGED_MINUTES_MIN = 20
+"""The shortest run whose memory is judged. In a shorter one the bounded windows are still filling."""
+SHORT_WINDOWS = {'KAPI_EVENT_TTL_S': '60', 'KAPI_WATCH_HISTORY_MIB': '8', 'KSTORE_COMPACT_AGE_S': '60'}
+"""Settings with which Events, watch history and old revisions reach their steady size before the last third."""
+ALLOWED_MB = {'store': 10, 'api': 10, 'simulator': 5, 'manager': 5}
+"""The rise in the last third that each role is allowed for fragmentation and small caches."""
 KILL_S = 45.0
 FLAP_S = 5.0
 LEDGER_S = 0.25
@@ -133,27 +139,23 @@ class Soak:
                 memory = process.memory_info()
                 self._cpu_s[name, process.pid] = sum(process.cpu_times()[:2])
                 self._memory_mb[name] = (memory.rss - memory.shared) / 2**20
-                if self._elapsed_s >= self._seconds * JUDGED_FROM:
-                    self._judged_mb[name].append(self._memory_mb[name])
+        for name, mb in self._memory_mb.items():
+            self._judged_mb[name].append(mb)
 
     async def _show(self) -> None:
         sizes = '  '.join(f'{name} {mb:.0f}' for name, mb in self._memory_mb.items())
         self._say(f'{self._churn.done.total()} changes  CPU {sum(self._cpu_s.values()):.0f} s  MB: {sizes}')
 
     def _judge_memory(self) -> bool:
-        problems = []
-        for name, samples in self._judged_mb.items():
-            trend = trend_mb(samples)
-            allowed = ALLOWED_MB[name.partition('-')[0]]
-            shown = ' '.join(f'{peak:.1f}' for peak in peaks(samples))
-            self._say(f'{name}: peaks {shown} MB, trend {trend:+.1f} MB, allowed {allowed} MB')
-            if trend > allowed:
-                problems.append(f'{name} grows by {trend:.1f} MB')
-        needed_s = JUDGED_S_MIN / (1 - JUDGED_FROM)
-        if self._seconds < needed_s:
-            print(f'SKIP  flat memory: it needs a run of at least {needed_s / 60:.0f} minutes')
+        series = [
+            Series.of('memory MB', name, samples, ALLOWED_MB[name.partition('-')[0]])
+            for name, samples in self._judged_mb.items()
+        ]
+        print('The peaks of each third:', *series, sep='\n')
+        if self._seconds < JUDGED_MINUTES_MIN * 60:
+            print(f'SKIP  flat memory: it needs a run of at least {JUDGED_MINUTES_MIN} minutes')
             return True
-        return verdict('flat memory', problems)
+        return verdict('flat memory', growing(series))
 
     async def _converge(self) -> bool:
         await self._churn.recover_nodes()

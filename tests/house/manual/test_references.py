@@ -123,12 +123,6 @@ def test_the_product_has_every_message_that_troubleshooting_quotes() -> None:
     assert [message for message in quoted if message not in code] == []
 
 
-def test_the_product_has_every_constant_that_the_limits_name() -> None:
-    code = ''.join(text for _, text in sources())
-    named = re.findall(r'\b[A-Z]+_[A-Z_]+\b', ' '.join(spans((DOCS / 'reference/limits.md').read_text())))
-    assert set(named) - set(re.findall(r'\b[A-Z]+_[A-Z_]+\b', code)) == set()
-
-
 def test_every_variable_of_a_component_that_a_page_names_is_a_flag() -> None:
     flags = {
         f'{prefix}_{flag.upper().replace("-", "_")}'

@@ -31,10 +31,7 @@ def bench(*argv: str) -> list[dict[str, object]]:
     return [json.loads(line) for line in done.stdout.splitlines()]
 
 
-NAMES = (
-    'put watch get cas lease failover restart '
-    'schedule authz chain definitions fairness cluster suite footprint scale proxy logs'
-)
+NAMES = 'put watch get cas lease failover restart schedule definitions cluster footprint scale proxy logs'
 
 
 def test_each_benchmark_can_be_imported():

@@ -120,8 +120,7 @@ def test_a_signal_to_a_script_leaves_no_daemon_and_no_file(mac, number, tmp_path
 
 def test_a_script_that_needs_linux_says_so_in_one_line(mac):
     commands = (
-        'bench pods',
-        f'bench.api.against {ROOT}',
+        'bench images',
         'scripts.chaos_runs --cluster',
         'scripts.chaos_runs --machines 3',
         'tests.endurance.churn',

@@ -28,8 +28,6 @@ OTHER_ENTRIES = {
     'twin scenarios': ('-m tests.twin scenarios', '--etcd-servers', KUBERNETES),
     'twin churn': ('-m tests.twin churn', '--etcd-servers', KUBERNETES),
     'corpus': ('scripts/corpus.py examples/hello', '-m kapi', ()),
-    'bench.against': ('-m bench.against .', '-m kstore', ()),
-    'bench.api.against': ('-m bench.api.against .', '-m kapi', ()),
 }
 """Further ways into the same code. SIGKILL, which only the guard can answer, shows that each is guarded."""
 CASES = [

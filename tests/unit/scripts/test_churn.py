@@ -1,9 +1,10 @@
-"""The verdict of scripts/churn tells a leak from what fills up by design."""
+"""The verdict of the churn and the soak tells a leak from what fills up by design."""
 
 import pytest
 
 from tests.endurance.churn.samples import MEMORY, Sample
 from tests.endurance.churn.verdict import all_series, restarted
+from tests.endurance.level import growing
 
 SHAPES = {
     'a sawtooth': (lambda minute: minute % 15, True),
@@ -22,7 +23,7 @@ def test_only_what_has_stopped_growing_is_level(shape):
     for minute, sample in enumerate(samples):
         sample.add(MEMORY, 'api-1', megabytes(minute))
     [series] = all_series(samples)
-    assert series.is_level == is_level, series
+    assert (growing([series]) == []) == is_level, series
 
 
 def test_a_component_that_ends_or_restarts_is_named():

@@ -10,17 +10,7 @@ from kcore.meta.gvk import CONFIGMAPS, PODS
 from kubeling.cluster.errors import ClusterError
 from tests.endurance.soak import __main__ as soak
 from tests.endurance.soak import churn as soak_churn
-from tests.endurance.soak.memory import trend_mb
 from tests.support.knode.fleet.simulator import with_fleet
-
-
-@pytest.mark.parametrize(
-    ('size', 'trend'),
-    [(lambda t: t % 230, 0), (lambda t: 80 * (t > 250), 0), (lambda t: t / 10, 50), (lambda t: t / 10 + t % 50, 50)],
-    ids=['sawtooth', 'one step', 'leak', 'leak under a sawtooth'],
-)
-def test_only_steady_growth_counts_as_a_leak(size, trend):
-    assert trend_mb([100 + size(t) for t in range(600)]) == pytest.approx(trend)
 
 
 @with_fleet()
