@@ -10,7 +10,6 @@ from collections.abc import Iterator, Mapping
 from playwright.sync_api import Browser, sync_playwright
 
 from tests.lab.localcluster import KCTL
-from tests.support.paths import ROOT
 
 CHROMIUM = shutil.which('chromium') or shutil.which('chromium-browser') or shutil.which('google-chrome')
 FLAGS = (
@@ -40,7 +39,7 @@ def chromium() -> Iterator[Browser]:
 def dashboard_link(environment: Mapping[str, str]) -> Iterator[str]:
     """Run `kctl dashboard` for the environment's KUBECONFIG, and yield the link that it prints."""
     command = [*KCTL, 'dashboard', '--no-browser', '--port', '0']
-    with subprocess.Popen(command, cwd=ROOT, env=environment, stdout=subprocess.PIPE, text=True) as proxy:
+    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True) as proxy:
         try:
             assert proxy.stdout is not None
             yield proxy.stdout.readline().split()[1]

@@ -1,6 +1,7 @@
 """A pytest plugin that keeps parallel workers from sharing ports and files.
 
-Each worker has a home directory of its own. As root it also has a network namespace with no link but loopback.
+Each worker has a home directory and a working directory of its own, so no test meets the `.kubeling` of the checkout.
+As root it also has a network namespace with no link but loopback.
 An ordinary user's workers stay in the machine's network, because a user namespace would change what the tests of
 containers observe. `tests/support/ports.py` shares the ports out among them.
 """
@@ -32,9 +33,10 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 @pytest.fixture(scope='session', autouse=True)
-def _own_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+def _own_directories(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv('HOME', str(tmp_path_factory.mktemp('worker-home')))
+        patch.chdir(tmp_path_factory.mktemp('worker-directory'))
         for name in ('XDG_CACHE_HOME', 'XDG_CONFIG_HOME', 'XDG_DATA_HOME', 'KUBECONFIG'):
             patch.delenv(name, raising=False)
         yield

@@ -17,7 +17,6 @@ from knode.pods.checkpoint import Checkpoints
 from kubeling.cluster.directory.processes import wait_for_exit
 from tests.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
-from tests.support.paths import ROOT
 
 SMALL = ('--stores', '1', '--nodes', '1')
 
@@ -30,7 +29,7 @@ def command(cluster: LocalCluster, *flags: str) -> list[str]:
 def begin(cluster: LocalCluster, *flags: str) -> subprocess.Popen[str]:
     """An `up` that has started processes and still waits for them."""
     argv = ['env', '--default-signal=INT', *command(cluster, *flags)]  # a background job ignores it
-    starting = subprocess.Popen(argv, cwd=ROOT, env=cluster.environment, stderr=subprocess.PIPE, text=True)
+    starting = subprocess.Popen(argv, env=cluster.environment, stderr=subprocess.PIPE, text=True)
     log = cluster.data / 'logs' / 'supervisor.log'
     until_sync(
         lambda: starting.poll() is not None or (log.exists() and 'started store-1' in log.read_text()), every_s=0.001
@@ -103,7 +102,7 @@ def test_pods_get_their_grace_period_and_inherit_no_descriptor_of_the_callers_sh
     with open(tmp_path / 'lock', 'w') as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         done = subprocess.run(
-            command(cluster), cwd=ROOT, env=cluster.environment, check=True, pass_fds=(lock.fileno(),), timeout=90
+            command(cluster), env=cluster.environment, check=True, pass_fds=(lock.fileno(),), timeout=90
         )
         assert done.returncode == 0
     with open(tmp_path / 'lock', 'w') as lock:
@@ -199,7 +198,7 @@ def test_up_waits_for_a_cluster_that_is_stopping_and_starts_it_again(
     old = supervisor(cluster)
     old.terminate()
     until_sync(asked.exists)
-    with subprocess.Popen(command(cluster), cwd=ROOT, env=cluster.environment, stderr=subprocess.PIPE, text=True) as up:
+    with subprocess.Popen(command(cluster), env=cluster.environment, stderr=subprocess.PIPE, text=True) as up:
         first = up.stderr.readline()
         may_end.touch()
         assert 'is stopping' in first

@@ -7,7 +7,6 @@ import sys
 import click
 
 from tests.lab.localcluster import OFFLINE
-from tests.support.paths import ROOT
 
 
 def test_a_terminal_gets_a_long_page_through_its_pager() -> None:
@@ -15,5 +14,5 @@ def test_a_terminal_gets_a_long_page_through_its_pager() -> None:
     with open(ours, 'rb', buffering=0) as screen, open(theirs, 'rb') as device:
         argv = [sys.executable, '-m', 'kctl', 'help', 'install']
         environment = {'PAGER': 'grep --max-count=1 Installation', 'PATH': os.defpath, 'LINES': '10', **OFFLINE}
-        subprocess.run(argv, cwd=ROOT, env=environment, stdin=device, stdout=device, check=True)
+        subprocess.run(argv, env=environment, stdin=device, stdout=device, check=True)
         assert click.unstyle(screen.read(4096).decode()).split() == ['Installation']

@@ -7,8 +7,6 @@ stopped clusters, and pytest keeps each logged traceback until the test ends, an
 import subprocess
 import sys
 
-from tests.support.paths import ROOT
-
 FIVE_CLUSTERS = """
 import gc, logging, weakref
 from kubeling.testing import Cluster, garbage
@@ -26,5 +24,5 @@ print(*stopped)
 
 
 def test_stopped_clusters_do_not_pile_up_until_python_collects_them():
-    alive = subprocess.check_output([sys.executable, '-c', FIVE_CLUSTERS], cwd=ROOT, text=True).split()
+    alive = subprocess.check_output([sys.executable, '-c', FIVE_CLUSTERS], text=True).split()
     assert alive in (['4'], ['3', '4'])

@@ -16,7 +16,6 @@ from kcore.meta.gvk import NODES
 from kubeling.cluster.pki import certificates as pki
 from kubeling.cluster.pki import credentials
 from tests.lab.localcluster import OFFLINE
-from tests.support.paths import ROOT
 from tests.support.ports import free_port
 
 NODE = 'n1'
@@ -59,7 +58,7 @@ class World:
         offline = {'KNODE_IMAGE_SOURCES': 'catalogue', **OFFLINE}
         with (self.root / f'{name}.log').open('ab') as log:
             self.processes[name] = await asyncio.create_subprocess_exec(
-                *self.prefix, sys.executable, '-m', *argv, stdout=log, stderr=log, cwd=ROOT, env=offline | os.environ
+                *self.prefix, sys.executable, '-m', *argv, stdout=log, stderr=log, env=offline | os.environ
             )
 
     async def start_api(self) -> None:

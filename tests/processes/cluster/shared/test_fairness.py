@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 
 from tests.support.clusters import LocalCluster
-from tests.support.paths import ROOT
 
 CONNECTIONS = 100
 RENEWALS = 2
@@ -35,7 +34,7 @@ def flood(cluster: LocalCluster, tmp_path: Path) -> Iterator[subprocess.Popen[st
     }
     cluster.kctl('create', '-f', '-', stdin=json.dumps(binding))
     argv = [sys.executable, '-m', 'tests.support.flood', str(config), str(CONNECTIONS)]
-    with subprocess.Popen(argv, cwd=ROOT, env=cluster.environment, stdout=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen(argv, env=cluster.environment, stdout=subprocess.PIPE, text=True) as process:
         try:
             yield process
         finally:

@@ -25,7 +25,6 @@ import pytest
 from tests.support import loops
 from tests.support.clusters import LocalCluster
 from tests.support.kubectl import KUBECTLS
-from tests.support.paths import ROOT
 
 MIB = 1 << 20
 PORT = 8097
@@ -212,7 +211,7 @@ def test_a_follower_that_leaves_a_quiet_log_is_dropped(cluster: LocalCluster, po
     def followed() -> bool:
         return bool(re.search(r'inflight.*containerLogs.* [1-9]', cluster.kubectl('get', '--raw', metrics).stdout))
 
-    with subprocess.Popen(argv, env=cluster.environment, cwd=ROOT, stdout=subprocess.PIPE) as follow:
+    with subprocess.Popen(argv, env=cluster.environment, stdout=subprocess.PIPE) as follow:
         try:
             assert follow.stdout is not None
             assert follow.stdout.readline()
@@ -245,7 +244,7 @@ async def twenty(port: int) -> None:
 
 
 def forwarding(argv: Sequence[str], env: dict[str, str]) -> None:
-    child = subprocess.Popen(argv, env=env, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    child = subprocess.Popen(argv, env=env, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     assert child.stdout is not None
     line = child.stdout.readline()
     found = re.search(rb'127\.0\.0\.1:(\d+)', line)

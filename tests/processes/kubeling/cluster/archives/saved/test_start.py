@@ -8,7 +8,6 @@ import pytest
 
 from tests.lab.localcluster import OFFLINE, OFFLINE_NODE
 from tests.support.kubeling.cluster.archives.saved.craft import EXAMPLE, Craft
-from tests.support.paths import ROOT
 
 
 @pytest.mark.needs('userns')
@@ -27,7 +26,7 @@ def test_a_file_that_is_refused_while_it_is_unpacked_leaves_nothing(tmp_path, ba
     argv = ['cluster', 'up', '--with-parent', f'--from={path}', f'--data-dir={tmp_path}/new', f'--port-base={base}']
     environment = {**os.environ, **OFFLINE, 'HOME': str(tmp_path)}
     done = subprocess.run(
-        [sys.executable, '-m', 'kctl', *argv], cwd=ROOT, env=environment, capture_output=True, text=True, check=False
+        [sys.executable, '-m', 'kctl', *argv], env=environment, capture_output=True, text=True, check=False
     )
     assert done.returncode == 1, done.stderr
     assert done.stderr.count('\n') == 1, done.stderr
