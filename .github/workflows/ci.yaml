@@ -1,4 +1,4 @@
-# The presubmit and all area jobs, side by side. The daily run finds what new packages break.
+# The presubmit, and then all area jobs side by side. The daily run finds what new packages break.
 name: ci
 on:
   push:
@@ -23,18 +23,15 @@ jobs:
       # Containers need user namespaces, which Ubuntu restricts.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: CI= ${{ matrix.script }}  # a test that needs kubectl may be skipped here
-  job:
+  presubmit:
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    strategy:
-      fail-fast: false
-      matrix:
-        name: [servers, smoke, containers, node, cluster, machines, control-plane, search, testing, tools]
-    container:
+    timeout-minutes: 60
+    env: {COMMAND: .ci/run}
+    container: &debian
       image: debian:12
       options: --privileged --init
       volumes: [/tmp]  # the container's own files are on overlayfs, where nodes cannot unpack images
-    steps:
+    steps: &steps
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git procps
       - run: sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - uses: actions/checkout@v4
@@ -44,7 +41,25 @@ jobs:
         with: {init-shell: none}
       - run: micromamba create -q -y -p /opt/python -c conda-forge "python=$(cat .python-version)" nodejs=26
       - run: echo /opt/python/bin >>"$GITHUB_PATH"
-      - run: .ci/jobs ${{ matrix.name }}
-      - if: matrix.name == 'tools'
+      - if: github.job == 'job'  # the presubmit's lines count for the folders of an area job too
+        uses: actions/download-artifact@v4
+        with: {name: lines, path: build/coverage}
+      - run: $COMMAND
+      - if: github.job == 'presubmit'
+        uses: actions/upload-artifact@v4
+        with: {name: lines, path: build/coverage/*.json}
+      - if: env.COMMAND == '.ci/jobs tools'
         uses: actions/upload-artifact@v4
         with: {name: site, path: build/site}
+  job:
+    needs: presubmit
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        name: [containers, node, cluster, machines, control-plane, search, testing, tools]
+    env:
+      COMMAND: .ci/jobs ${{ matrix.name }}
+    container: *debian
+    steps: *steps

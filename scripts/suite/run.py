@@ -1,4 +1,4 @@
-"""`./scripts/test`: one pytest run. A job can add commands."""
+"""`./scripts/test`: one pytest run. A job can add commands, and records the lines that it runs."""
 
 import argparse
 import os
@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from scripts.coverage_run.recording import AlreadyRecording, recording
 from tests.lab import guard
 from tests.lab.systems import require_linux
 from tests.support.jobs import Job, Jobs
@@ -53,6 +54,19 @@ def run_commands(job: Job, environment: dict[str, str]) -> bool:
     return True
 
 
+def run_recorded(job: Job, pytest: list[str], environment: dict[str, str]) -> int:
+    """Run a job's tests, and record their lines. Then judge the changed lines of its folders, if it has any."""
+    try:
+        with recording(ROOT, job.name):
+            code = run_tests(pytest, environment)
+    except AlreadyRecording as error:
+        print(f'✗ {error}')
+        return 1
+    if code != 0 or not job.folders:
+        return code
+    return run_tests([sys.executable, '-m', 'scripts.coverage_run', f'--job={job.name}'], environment)
+
+
 def parse(jobs: Jobs) -> tuple[argparse.Namespace, list[str]]:
     """Our own options, and the arguments that are only pytest's."""
     listed = '\n'.join(f'  {job.name:15} {job.about}' for job in jobs.by_name.values())
@@ -84,6 +98,8 @@ def main() -> int:
     options = [f'--{name}' for name in ('full', 'rest') if getattr(args, name)]
     if job:
         options.append(f'--job={job.name}')  # pytest takes a separate word for a path until it has loaded our plugins
+    if job and not for_pytest and (job.presubmit or job.folders):
+        return run_recorded(job, [*PYTEST, *options], environment)
     return run_tests([*PYTEST, *options, *for_pytest], environment)
 
 

@@ -5,7 +5,7 @@ from collections import Counter
 
 import yaml
 
-from scripts.suite.release import commands_of_tests
+from scripts.suite.release import steps_of_tests
 from tests.support import cpu_times
 from tests.support.jobs import Jobs
 from tests.support.paths import ROOT, TESTS
@@ -13,6 +13,7 @@ from tests.support.tiers import QUICK
 
 JOBS = Jobs(ROOT)
 ENTRIES = [entry for job in JOBS.by_name.values() for entry in job.tests]
+FOLDERS = [folder for job in JOBS.by_name.values() for folder in job.folders]
 
 
 def exists(entry):
@@ -28,11 +29,11 @@ def test_every_test_belongs_to_the_checks_the_quick_tests_or_a_job():
 
 
 def test_every_entry_names_a_folder_a_file_or_a_test_function():
-    assert [entry for entry in (*ENTRIES, *JOBS.sources) if not exists(entry)] == []
+    assert [entry for entry in (*ENTRIES, *JOBS.sources, *FOLDERS) if not exists(entry)] == []
 
 
 def test_no_entry_stands_in_two_jobs():
-    assert [entry for entry, count in Counter(ENTRIES).items() if count > 1] == []
+    assert [entry for entry, count in Counter(ENTRIES + FOLDERS).items() if count > 1] == []
 
 
 def test_the_sources_name_all_area_jobs_and_no_other():
@@ -46,17 +47,25 @@ def test_the_table_of_cpu_times_has_every_job():
 def test_the_presubmit_runs_the_quick_tests_the_checks_and_its_jobs():
     commands = re.findall(r'^(?:CI= )?(\.\S*/.*)', (ROOT / '.ci/run').read_text(), re.MULTILINE)
     presubmit = [name for name in JOBS.by_name if name not in JOBS.areas]
-    assert commands == ['./scripts/test', './scripts/check &', ' '.join(('.ci/jobs', *presubmit))]
+    assert commands == [
+        './scripts/coverage record ./scripts/test',
+        './scripts/check &',
+        ' '.join(('.ci/jobs', *presubmit)),
+        './scripts/coverage',
+    ]
     assert (ROOT / '.ci/run').read_text().endswith('wait "$checks"\n'), 'or failed checks would not fail the run'
 
 
 def test_the_workflow_runs_the_quick_tests_the_checks_and_all_jobs():
     workflow = yaml.safe_load((ROOT / '.github/workflows/ci.yaml').read_text())['jobs']
     assert workflow['quick']['strategy']['matrix']['script'] == ['./scripts/test', './scripts/check']
-    assert workflow['job']['strategy']['matrix']['name'] == list(JOBS.by_name)
-    assert '.ci/jobs ${{ matrix.name }}' in [step.get('run') for step in workflow['job']['steps']]
+    assert workflow['job']['strategy']['matrix']['name'] == JOBS.areas
+    for name, command in (('presubmit', '.ci/run'), ('job', '.ci/jobs ${{ matrix.name }}')):
+        assert workflow[name]['env'] == {'COMMAND': command}
+        assert '$COMMAND' in [step.get('run') for step in workflow[name]['steps']]
 
 
 def test_a_release_runs_the_quick_tests_the_checks_and_all_jobs_in_all_setups():
-    commands = [' '.join(command) for command in commands_of_tests(ROOT)]
-    assert commands == ['scripts/check', 'scripts/test', *(f'scripts/test --job {j} --full' for j in JOBS.by_name)]
+    commands = [' '.join(command) for command, _ in steps_of_tests(ROOT)]
+    jobs = [f'scripts/test --job {name} --full' for name in JOBS.by_name]
+    assert commands == ['scripts/check', 'scripts/coverage record scripts/test', *jobs]

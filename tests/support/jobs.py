@@ -32,7 +32,8 @@ class Job:
     presubmit: bool = False
     commands: tuple[str, ...] = ()
     """The command lines that run before its tests."""
-    """Whether it ends with the tests on the other supported Pythons."""
+    folders: tuple[str, ...] = ()
+    """The folders of the product whose changed lines this job must run, in place of the presubmit."""
 
 
 class Jobs:
@@ -46,6 +47,12 @@ class Jobs:
         self.sources: dict[str, list[str]] = table['sources']
         """The area jobs that a change of a folder or a file concerns."""
         self._owners = {entry: name for name, job in self.by_name.items() for entry in job.tests}
+        self._answering = {folder: name for name, job in self.by_name.items() for folder in job.folders}
+
+    def answering_for(self, path: str) -> str | None:
+        """The area job that must run the changed lines of a file of the product, or None if the presubmit must."""
+        folder = _most_specific(self._answering, path)
+        return self._answering[folder] if folder else None
 
     def owner(self, test: str) -> str | None:
         """The name of the job that runs a test. Of the entries that contain the test, the most specific decides."""
@@ -57,10 +64,12 @@ class Jobs:
         source = _most_specific(self.sources, path)
         if source is not None:
             return self.sources[source]
-        # A file beside tests, such as a conftest.py, can serve every test of its folder.
-        is_test_file = Path(path).match('test_*.py')
-        tests = path if is_test_file else Path(path).parent.as_posix()
-        if not tests.startswith(('tests/processes', 'tests/servers')):
+        if not path.startswith(('tests/processes/', 'tests/servers/')):
             return self.areas
+        return [name for name in self.running(path) if name in self.areas]
+
+    def running(self, path: str) -> list[str]:
+        """The jobs that run a test file, or the tests that another file in a tier can serve, such as a conftest.py."""
+        tests = path if Path(path).match('test_*.py') else Path(path).parent.as_posix()
         owners = {self.owner(tests), *(name for entry, name in self._owners.items() if contains(tests, entry))}
-        return [name for name in self.areas if name in owners]
+        return [name for name in self.by_name if name in owners]
