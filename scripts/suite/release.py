@@ -1,6 +1,7 @@
 """Check the current commit, and build its release into dist/: wheel, source archive, site and checksums.
 
-Nothing is tagged or published. A further run on the same tree skips the tests that have passed.
+Nothing is tagged or published. A further run skips each step that has passed, unless a file that it depends on has
+changed.
 """
 
 import argparse
@@ -13,7 +14,8 @@ import subprocess
 import sys
 import tempfile
 import tomllib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
+from datetime import date
 from functools import partial
 from pathlib import Path
 
@@ -21,17 +23,21 @@ from kcore import __version__
 from scripts.suite.passed import PassedSteps, TreeChanged
 from tests.lab.localcluster import OFFLINE
 from tests.support import releases
-from tests.support.jobs import Jobs
+from tests.support.jobs import Jobs, overlap
 from tests.support.paths import ROOT
+from tests.support.tiers import PROCESSES, SERVERS, UNIT
 
 BUILD = 'import sys; from setuptools import build_meta; getattr(build_meta, sys.argv[1])(sys.argv[2])'
 REASONS = 'bench/regressions.toml'
 GROWTH_MAX = 1.03
 """The factor by which a count of instructions may exceed the last release's without a recorded reason."""
-ON_ANY_AIOHTTP = [
-    *('env', 'KUBELING_PUBLIC_AIOHTTP=1', 'scripts/test'),
-    *('tests/processes/mission', 'tests/servers/kclient', 'tests/servers/kapi/server', 'tests/servers/testing'),
-]
+TESTS_OF_CORE = (
+    'tests/processes/mission',
+    'tests/servers/kclient',
+    'tests/servers/kapi/server',
+    'tests/servers/testing',
+)
+ON_ANY_AIOHTTP = ['env', 'KUBELING_PUBLIC_AIOHTTP=1', 'scripts/test', *TESTS_OF_CORE]
 """Runs the tests of the core without aiohttp's internals, which users lose with its next release."""
 
 
@@ -54,10 +60,43 @@ def run_visibly(command: list[str]) -> None:
         raise StepFailed(f'{" ".join(command)} failed')
 
 
-def commands_of_tests(checkout: Path) -> list[list[str]]:
-    """The checks, the quick tests and each job in all its setups. Together they have all tests of `--full`."""
-    jobs = [['scripts/test', '--job', name, '--full'] for name in Jobs(checkout).by_name]
-    return [['scripts/check'], ['scripts/test'], *jobs]
+def is_code(path: str) -> bool:
+    """Whether each long step depends on a file. Only Markdown and the tests of the tiers do not count."""
+    return not path.endswith('.md') and not path.startswith((UNIT, SERVERS, PROCESSES, 'tests/house/'))
+
+
+def concerns_job(jobs: Jobs, name: str, path: str) -> bool:
+    """Whether a job must run again after a change of a file. Only its own tests count among those of the tiers."""
+    return is_code(path) or (not path.endswith('.md') and name in jobs.running(path))
+
+
+def concerns_core(path: str) -> bool:
+    """Whether the tests of the core must run again without aiohttp's internals after a change of a file."""
+    folder = Path(path).parent.as_posix()
+    return is_code(path) or (path.endswith('.py') and any(overlap(folder, tests) for tests in TESTS_OF_CORE))
+
+
+def steps_of_tests(checkout: Path) -> list[tuple[list[str], Callable[[str], bool]]]:
+    """The checks, the quick tests and each job in all its setups, each with the files on which it depends.
+
+    Together they have all tests of `--full`. The lines of the quick tests count for the jobs that judge a folder.
+    """
+    jobs = Jobs(checkout)
+    short = [['scripts/check'], ['scripts/coverage', 'record', 'scripts/test']]
+    return [
+        *((command, lambda _: True) for command in short),
+        *((['scripts/test', '--job', name, '--full'], partial(concerns_job, jobs, name)) for name in jobs.by_name),
+    ]
+
+
+def readers_of_pages(checkout: Path, changed: Iterable[str]) -> list[str]:
+    """The slow tests that read the Markdown among some files: those of the whole manual, and those that name a page."""
+    names = {Path(path).name for path in changed if path.endswith('.md')}
+    if not names:
+        return []
+    files = (file for tier in (SERVERS, PROCESSES) for file in (checkout / tier).rglob('test_*.py'))
+    naming = (file for file in files if any(name in file.read_text() for name in names))
+    return ['tests/processes/manual', *sorted(str(file.relative_to(checkout)) for file in naming)]
 
 
 def obstacles(checkout: Path, version: str) -> Iterator[str]:
@@ -131,13 +170,14 @@ def write_checksums(folder: Path) -> None:
 def release(into: Path, *, with_tests: bool) -> None:
     """Run all steps. The folder `into` gets its files only if every step has passed. Raises StepFailed, TreeChanged."""
     passed = PassedSteps(ROOT)
-    passed.run(f'the count of instructions beside {releases.LAST}', check_instructions)
-    # These run each time, because other projects may have made releases since the last run.
-    print('· resolving the dependencies to wheels for each platform', flush=True)
-    run('scripts/dependencies', 'wheels')
-    for end in ('lowest', 'newest'):
-        run_visibly(['scripts/dependencies', end])
-    for command in [ON_ANY_AIOHTTP, *(commands_of_tests(ROOT) if with_tests else ())]:
+    passed.run(f'the count of instructions beside {releases.LAST}', check_instructions, is_code)
+    for check in ('wheels', 'lowest', 'newest'):  # these hold for a day, because other projects make releases too
+        command = ['scripts/dependencies', check]
+        passed.run(f'{" ".join(command)} on {date.today()}', partial(run_visibly, command), is_code)
+    for command, depends_on in [(ON_ANY_AIOHTTP, concerns_core), *(steps_of_tests(ROOT) if with_tests else ())]:
+        passed.run(' '.join(command), partial(run_visibly, command), depends_on)
+    if with_tests and (readers := readers_of_pages(ROOT, passed.ignored)):
+        command = ['scripts/test', '--full', *readers]
         passed.run(' '.join(command), partial(run_visibly, command))
     with tempfile.TemporaryDirectory(prefix='kubeling-release-') as name:
         scratch = Path(name)

@@ -8,7 +8,8 @@ import pytest
 
 from bench.figures import Figures, Result
 from scripts.suite.passed import PassedSteps, TreeChanged
-from scripts.suite.release import REASONS, StepFailed, obstacles, regressions, run
+from scripts.suite.release import REASONS, StepFailed, obstacles, readers_of_pages, regressions, run, steps_of_tests
+from tests.support import jobs
 from tests.support.releases import LAST
 
 pytestmark = pytest.mark.needs('git')
@@ -79,6 +80,66 @@ def test_a_release_resumes_after_the_steps_that_have_passed_on_the_same_tree(che
     assert steps_that_run(checkout, 'first', 'second') == ['second']
     commit(checkout, {'later': ''})
     assert steps_that_run(checkout, 'first', 'second') == ['first', 'second']
+
+
+THREE_JOBS = """
+sources = {}
+[jobs]
+servers = { about = "", presubmit = true, tests = ["tests/unit"] }
+a = { about = "", tests = ["tests/processes/a"] }
+b = { about = "", tests = ["tests/processes/b", "tests/processes/a/test_shared.py::test_one"] }
+"""
+
+
+def jobs_that_run(checkout):
+    ran = []
+    passed = PassedSteps(checkout)
+    for command, depends_on in steps_of_tests(checkout):
+        passed.run(' '.join(command), partial(ran.append, command), depends_on)
+    assert ran[0] == ['scripts/check'], 'it reads every file'
+    return ' '.join(command[2] for command in ran if '--job' in command)
+
+
+@pytest.mark.parametrize(
+    ('changed', 'again'),
+    [
+        ('docs/page.md', ''),
+        ('tests/processes/a/README.md', ''),
+        ('tests/house/test_rule.py', ''),
+        ('tests/unit/test_it.py', 'servers'),
+        ('tests/processes/b/test_it.py', 'b'),
+        ('tests/processes/b/manifests/pod.yaml', 'b'),
+        ('tests/processes/a/test_shared.py', 'a b'),
+        ('tests/processes/conftest.py', 'a b'),
+        ('tests/support/clusters.py', 'servers a b'),
+        ('kapi/app.py', 'servers a b'),
+        ('requirements.lock', 'servers a b'),
+    ],
+)
+def test_a_job_is_kept_if_only_markdown_or_the_tests_of_another_job_have_changed(checkout, changed, again):
+    commit(checkout, {jobs.FILE: THREE_JOBS})
+    assert jobs_that_run(checkout) == 'servers a b'
+    commit(checkout, {changed: 'changed'})
+    assert jobs_that_run(checkout) == again
+
+
+def test_a_job_is_not_kept_if_git_has_dropped_the_tree_on_which_it_passed(checkout):
+    commit(checkout, {jobs.FILE: THREE_JOBS})
+    jobs_that_run(checkout)
+    tree = run('git', 'rev-parse', 'HEAD^{tree}', cwd=checkout).strip()
+    commit(checkout, {'page.md': ''})
+    (checkout / '.git/objects' / tree[:2] / tree[2:]).unlink()
+    assert jobs_that_run(checkout) == 'servers a b'
+
+
+def test_the_tests_that_read_a_page_are_repeated_if_a_kept_step_has_not_seen_its_change(checkout):
+    commit(checkout, {'tests/processes/a/test_page.py': "follow('start/page.md')", 'tests/servers/test_other.py': ''})
+    PassedSteps(checkout).run('job', str)
+    commit(checkout, {'docs/start/page.md': ''})
+    passed = PassedSteps(checkout)
+    assert readers_of_pages(checkout, passed.ignored) == []
+    passed.run('job', pytest.fail, lambda path: False)
+    assert readers_of_pages(checkout, passed.ignored) == ['tests/processes/manual', 'tests/processes/a/test_page.py']
 
 
 @pytest.mark.parametrize('is_committed', [False, True])
