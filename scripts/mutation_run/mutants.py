@@ -15,9 +15,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from scripts.mutation_run.probes import OTHER_BOUNDARY
+from tests.support.paths import ROOT
 
 PROBES = 'kcore._probes'
 """The name of `probes.py` in the mutated checkout. Below a package, it goes along when a test copies the product."""
+_PREAMBLE = f"""
+if __name__ == '__main__':  # a program such as the shim is run by its path, and finds no package yet
+    __import__('sys').path.append({str(ROOT)!r})
+import {PROBES} as _probes
+"""
 _SYMBOLS = {ast.Lt: '<', ast.LtE: '<=', ast.Gt: '>', ast.GtE: '>='}
 _EMPTY_VALUES = {
     r'.* \| None': 'None',
@@ -62,7 +68,7 @@ def switchable(source: str, numbers: Mapping[str, int]) -> str:
     module = ast.parse(source)
     _Mutator(numbers, {}).visit(module)
     start = next(index for index, node in enumerate(module.body) if not _must_come_first(node))
-    module.body.insert(start, ast.parse(f'import {PROBES} as _probes').body[0])
+    module.body[start:start] = ast.parse(_PREAMBLE).body
     return ast.unparse(module)
 
 

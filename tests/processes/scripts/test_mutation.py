@@ -38,7 +38,7 @@ def test_price():
 def checkout(tmp_path):
     """A repository with the product and without its tests. One function and its test are not committed."""
     folder = tmp_path / 'checkout'
-    for path in (*PACKAGES, 'scripts', 'tests/support'):
+    for path in (*PACKAGES, 'scripts', 'tests/lab', 'tests/support'):
         shutil.copytree(ROOT / path, folder / path, ignore=shutil.ignore_patterns('node_modules'))
     for path in ('.gitignore', 'README.md', 'pyproject.toml', 'tests/__init__.py', 'tests/conftest.py'):
         shutil.copy(ROOT / path, folder / path)
@@ -67,6 +67,21 @@ def test_a_survivor_of_the_changed_lines_is_printed_until_a_test_catches_it(chec
 
     (checkout / 'tests/unit/test_tickets.py').write_text(f'{TEST}    assert price(65) == 5\n')
     assert mutation(checkout, '--since', 'HEAD').stdout == 'changed lines: 5 of 5 caught\n'
+
+
+PROGRAM = "def main():\n    print('few' if 1 < 2 else 'many')\nif __name__ == '__main__':\n    main()\n"
+
+
+def test_a_mutated_program_runs_by_its_path_without_site_packages(checkout):
+    (checkout / 'kingress/tickets.py').write_text(PROGRAM)
+    (checkout / 'tests/unit/test_tickets.py').unlink()
+    (checkout / 'tests/processes').mkdir()
+    (checkout / 'tests/processes/test_program.py').write_text(
+        'import subprocess, sys, kingress.tickets\n'
+        'def test_it():\n'
+        "    assert subprocess.check_output([sys.executable, '-I', '-S', kingress.tickets.__file__]) == b'few\\n'\n"
+    )
+    assert mutation(checkout, '--since', 'HEAD').stdout.splitlines()[-1] == 'changed lines: 1 of 3 caught'
 
 
 def test_the_seed_decides_the_sample_of_the_changed_lines(checkout):
