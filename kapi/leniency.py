@@ -12,7 +12,10 @@ class LenientCase(StrEnum):
     """A value is the sentence in the summary of a run."""
 
     EARLY_KIND = 'This release of Kubernetes does not serve the kind in this version. Choose 1.36 or later.'
-    CEL_CALL = 'A CEL expression made a call on which Kubernetes fails. The warning of the request names it.'
+    FINALIZER_PAST_RULE = (
+        'A rule of the CRD cannot be evaluated on an object that is being deleted, so Kubernetes refuses to remove its '
+        'finalizers. `kctl upgrade --check` names the rule.'
+    )
     OVERFLOWING_MAXIMUM = (
         'An integer has a maximum of about 2^63 or more, which overflows in Kubernetes on x86-64. Leave the bound out.'
     )

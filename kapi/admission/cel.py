@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from kapi.admission.celauthz import Decisions
-from kapi.leniency import Leniency, LenientCase
 from kcore.cel.engine import Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.library.times import Duration, Timestamp
@@ -21,6 +20,15 @@ _VALUE_EFFORT = 32
 
 class CelError(Exception):
     """An expression failed; the text is for the client."""
+
+    withdrawn = ''
+    """See `Budget.withdrawn`."""
+
+    def unless_ignored(self, *, may_fail: bool) -> str:
+        """The text with which the error refuses a request; empty if a failurePolicy of Ignore (`may_fail`) drops it."""
+        if not may_fail:
+            return str(self)
+        return self.withdrawn and f'{self} (failurePolicy Ignore does not cover this: {self.withdrawn})'
 
 
 class Scope:
@@ -40,11 +48,12 @@ class Scope:
         except CompileError as e:
             raise CelError(f'compilation failed: {e}') from None
         except (EvalError, OverBudget) as e:
-            raise CelError(f"expression '{text}' resulted in error: {e}") from None
+            raise self._error(f"expression '{text}' resulted in error: {e}") from None
 
-    def warnings(self, owner: str) -> list[Leniency]:
-        """Warnings about the calls so far on which Kubernetes would fail. owner: what has the expressions."""
-        return [Leniency(LenientCase.CEL_CALL, f'{owner}: {text}') for text in self._budget.warnings()]
+    def _error(self, message: str) -> CelError:
+        error = CelError(message)
+        error.withdrawn = self._budget.withdrawn
+        return error
 
     def truth(self, text: str) -> bool:
         found = self.value(text)
@@ -65,7 +74,7 @@ class Scope:
             except CelError as e:
                 failures.append(str(e))
         if failures:
-            raise CelError(failures[0] if len(failures) == 1 else f'[{", ".join(failures)}]')
+            raise self._error(failures[0] if len(failures) == 1 else f'[{", ".join(failures)}]')
         return True
 
     def message(self, rule: Obj) -> str:

@@ -122,9 +122,7 @@ class Policies:
             return True
         names = condition_names(seen) | {'params': params}
         scope = Scope(names, decisions, seen.kind.strategy.gates, bound.rules.get('variables') or ())
-        is_met = scope.holds(conditions)
-        seen.warnings += scope.warnings(bound.title)
-        return is_met
+        return scope.holds(conditions)
 
     def scope(self, seen: Attributes, bound: BoundPolicy, params: Obj | None, decisions: Decisions) -> Scope:
         """The scope of the policy's validations, or of one mutation."""

@@ -13,9 +13,9 @@ from kcore.cel.lexer import CompileError
 from kcore.cel.names import unescape
 from kcore.cel.releases import libraries_of_release
 from kcore.cel.types import DYN, STRING, Type, list_of, map_of
-from kcore.features.gates import DEFAULT, Gates
+from kcore.features.gates import Gates
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, spec_of
+from kcore.meta.objects import Obj, get_path, spec_of
 from kcore.meta.schema import Node
 
 TYPES_MAX = 10
@@ -52,7 +52,7 @@ def _type_of(node: Node | None, name: str) -> Type:
 
 class TypeChecking:
     def __init__(
-        self, find: Callable[[str, str, str], Kind | None], node: Callable[[Resource], Node], gates: Gates = DEFAULT
+        self, find: Callable[[str, str, str], Kind | None], node: Callable[[Resource], Node], gates: Gates
     ) -> None:
         """Set up the type checking of policies. `find` gives the kind of a group, version and plural."""
         self._find = find
@@ -62,7 +62,7 @@ class TypeChecking:
     def status(self, policy: Obj) -> Obj:
         """The policy's `status.typeChecking`; `{}` if there are no warnings."""
         spec = spec_of(policy)
-        kinds = list(islice(self._kinds(spec), TYPES_MAX))
+        kinds = list(islice(self.resources(get_path(spec, 'matchConstraints.resourceRules')), TYPES_MAX))
         warnings = []
         for i, validation in enumerate(spec.get('validations') or ()):
             for field in ('expression', 'messageExpression'):
@@ -72,10 +72,10 @@ class TypeChecking:
                     warnings.append({'fieldRef': f'spec.validations[{i}].{field}', 'warning': found})
         return {'expressionWarnings': warnings} if warnings else {}
 
-    def _kinds(self, spec: Obj) -> Iterator[Resource]:
-        """The resources that the policy names explicitly; wildcards and subresources are left out."""
+    def resources(self, rules: list[Obj] | None) -> Iterator[Resource]:
+        """The resources that the rules name explicitly; wildcards and subresources are left out."""
         seen = set()
-        for rule in (spec.get('matchConstraints') or {}).get('resourceRules') or ():
+        for rule in rules or ():
             axes = (rule.get('apiGroups'), rule.get('apiVersions'), rule.get('resources'))
             for group, version, plural in product(*(sorted(a or ()) for a in axes)):
                 if '*' in group or '*' in version or '*' in plural or '/' in plural:
@@ -85,8 +85,19 @@ class TypeChecking:
                     seen.add(kind.resource)
                     yield kind.resource
 
+    def type_of(self, resource: Resource) -> Type:
+        return _type_of(self._node(resource), f'{resource.kind}Type')
+
+    def params(self, spec: Obj) -> dict[str, Type]:
+        """The name `params` with its type, if the policy has a paramKind."""
+        kind = spec.get('paramKind')
+        if not kind:
+            return {}
+        group, _, version = str(kind.get('apiVersion')).rpartition('/')
+        return {'params': _type_of(self._node(Resource(group, version, '', str(kind.get('kind')))), 'paramsType')}
+
     def _against(self, resource: Resource, spec: Obj, text: str) -> str:
-        judged = _type_of(self._node(resource), f'{resource.kind}Type')
+        judged = self.type_of(resource)
         variables: dict[str, Type] = {}
         names = {
             **COMMON_VARIABLES,
@@ -94,11 +105,8 @@ class TypeChecking:
             'object': judged,
             'oldObject': judged,
             'variables': variables_type(variables),
+            **self.params(spec),
         }
-        kind = spec.get('paramKind')
-        if kind:
-            group, _, version = str(kind.get('apiVersion')).rpartition('/')
-            names['params'] = _type_of(self._node(Resource(group, version, '', str(kind.get('kind')))), 'paramsType')
         for variable in spec.get('variables') or ():
             found = _checked(variable.get('expression') or '', names, self._libraries)
             variables[variable.get('name') or ''] = DYN if isinstance(found, str) else found

@@ -73,6 +73,11 @@ class Authentication:
             self._anonymous(),
         )
 
+    @property
+    def configuration(self) -> Configuration:
+        """What `--authentication-config` has put in force."""
+        return self._file.value if self._file else Configuration()
+
     def _bearer(self, cache: Cache, note_use: Callable[[Obj], Awaitable[None]]) -> TokenAuthenticator:
         config = self._config
         env = self._env

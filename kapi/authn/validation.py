@@ -33,10 +33,8 @@ KIND = 'AuthenticationConfiguration'
 ISSUERS_MAX = 64
 """The most items of `jwt`; upstream's figure."""
 _TEXTS = list_of(STRING)
-_CLAIMS = {'claims': map_of(STRING, DYN)}
-_USER = {
-    'user': struct('kubernetes.UserInfo', username=STRING, uid=STRING, groups=_TEXTS, extra=map_of(STRING, _TEXTS))
-}
+CLAIMS = {'claims': map_of(STRING, DYN)}
+USER = {'user': struct('kubernetes.UserInfo', username=STRING, uid=STRING, groups=_TEXTS, extra=map_of(STRING, _TEXTS))}
 _BOTH = "claim and expression can't both be set"
 _NEITHER = 'claim or expression is required'
 
@@ -142,7 +140,7 @@ def _rule_errors(at: str, rules: JwtRules, gates: Gates) -> Errors:
         )
     sources = [rule.expression for rule in rules.user_validation_rules]
     for index, source in enumerate(sources):
-        yield from _cel_errors(f'{at}.userValidationRules[{index}].expression', source, _USER, gates, result=BOOL)
+        yield from _cel_errors(f'{at}.userValidationRules[{index}].expression', source, USER, gates, result=BOOL)
     yield from _duplicates(f'{at}.userValidationRules', '.expression', sources)
 
 
@@ -155,7 +153,7 @@ def _claim_rule_errors(at: str, rules: tuple[ClaimRule, ...], gates: Gates) -> E
             if rule.required_value:
                 why = 'may not be specified when expression is set'
                 yield invalid(f'{here}.requiredValue', rule.required_value, why)
-            yield from _cel_errors(f'{here}.expression', rule.expression, _CLAIMS, gates, result=BOOL)
+            yield from _cel_errors(f'{here}.expression', rule.expression, CLAIMS, gates, result=BOOL)
         elif not rule.claim:
             yield required(here, _NEITHER)
         elif rule.message:
@@ -178,7 +176,7 @@ def _mapping_errors(at: str, mappings: ClaimMappings, gates: Gates) -> Errors:
         if f'.{extra.key.partition("/")[0]}'.endswith(('.k8s.io', '.kubernetes.io')):
             why = 'k8s.io, kubernetes.io and their subdomains are reserved for Kubernetes use'
             yield invalid(field, extra.key, why)
-        yield from _cel_errors(f'{at}.extra[{index}].valueExpression', extra.value_expression, _CLAIMS, gates)
+        yield from _cel_errors(f'{at}.extra[{index}].valueExpression', extra.value_expression, CLAIMS, gates)
     yield from _duplicates(f'{at}.extra', '.key', (extra.key for extra in mappings.extra))
 
 
@@ -193,7 +191,7 @@ def _source_errors(at: str, source: ClaimOrExpression, gates: Gates) -> Errors:
             why = 'prefix is required when claim is set. It can be set to an empty string to disable prefixing'
             yield required(f'{at}.prefix', why)
     if source.expression:
-        yield from _cel_errors(f'{at}.expression', source.expression, _CLAIMS, gates)
+        yield from _cel_errors(f'{at}.expression', source.expression, CLAIMS, gates)
 
 
 def _cel_errors(at: str, source: str, variables: Mapping[str, Type], gates: Gates, result: Type = DYN) -> Errors:

@@ -92,6 +92,7 @@ class Authorization:
             timeout_s = entry.webhook.timeout.total_seconds()
             clients.append(from_kubeconfig(kubeconfig, self._env, self._proxies, timeout_s, locate=locate))
             authorizers.append(WebhookAuthorizer(clients[-1], entry.webhook, self._env, self._gates))
+        self.entries = entries
         self._clients = clients
         self.chain.authorizers = tuple(authorizers)
 

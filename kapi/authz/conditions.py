@@ -19,7 +19,7 @@ RESOURCE_ATTRIBUTE_NAMES = ('namespace', 'verb', 'group', 'version', 'resource',
 """The text fields of a review's `resourceAttributes`. An AccessRequest has them under the same names."""
 _TEXTS = list_of(STRING)
 _REQUIREMENTS = list_of(struct('kubernetes.SelectorRequirement', key=STRING, operator=STRING, values=_TEXTS))
-_REQUEST = struct(
+REQUEST = struct(
     'kubernetes.SubjectAccessReviewSpec',
     resourceAttributes=struct(
         'kubernetes.ResourceAttributes',
@@ -38,25 +38,35 @@ _REQUEST = struct(
 class ConditionError(Exception):
     """A condition could not be evaluated, and no other one is false."""
 
+    def __init__(self, message: str, *, may_be_ignored: bool) -> None:
+        """may_be_ignored: False if an earlier release may have asked the webhook; see `Budget.withdrawn`."""
+        super().__init__(message)
+        self.may_be_ignored = may_be_ignored
+
 
 def problem_of(expression: str, gates: Gates) -> str | None:
     """Why an expression is no valid condition, if it is none."""
     try:
-        tree = check(expression, {'request': _REQUEST}, libraries_of_release(gates))
+        tree = check(expression, {'request': REQUEST}, libraries_of_release(gates))
     except CompileError as e:
         return f'compilation failed: {e}'
     return instantiation_error(tree) if tree.type == BOOL else f'must evaluate to bool but got {tree.type}'
 
 
-def all_hold(expressions: Iterable[str], spec: Obj) -> bool:
+def all_hold(expressions: Iterable[str], spec: Obj, gates: Gates) -> bool:
     """Whether all conditions hold for the spec of a review. Raises ConditionError."""
     errors = []
+    may_be_ignored = True
     for expression in expressions:
+        budget = Budget(gates)
         try:
-            if not Budget().evaluate(expression, {'request': spec}):
+            if not budget.evaluate(expression, {'request': spec}):
                 return False
         except (EvalError, OverBudget) as e:
             errors.append(f"cel evaluation error: expression '{expression}' resulted in error: {e}")
+            if budget.withdrawn:
+                errors[-1] += f' ({budget.withdrawn})'
+                may_be_ignored = False
     if errors:
-        raise ConditionError(join_errors(errors))
+        raise ConditionError(join_errors(errors), may_be_ignored=may_be_ignored)
     return True

@@ -53,18 +53,20 @@ class WebhookAuthorizer:
         self._remote = remote
         self._settings = settings
         self._env = env
+        self._gates = gates
         self._metadata = {} if gates.is_enabled(ungated.EMPTY_TIMESTAMP_OMITTED) else {'creationTimestamp': None}
         self._cached: dict[bytes, tuple[float, _Status]] = {}
 
     async def decide(self, a: AccessRequest) -> Decision:
         spec = _spec(a)
         try:
-            if not all_hold((condition.expression for condition in self._settings.match_conditions), spec):
+            if not all_hold((condition.expression for condition in self._settings.match_conditions), spec, self._gates):
                 return NO_OPINION
             status = await self._status(spec)
         except (ConditionError, RemoteError) as e:
             log.warning('access webhook failed', err=str(e))
-            return Decision('deny' if self._settings.failure_policy == 'Deny' else 'no opinion', error=str(e))
+            denies = self._settings.failure_policy == 'Deny' or (isinstance(e, ConditionError) and not e.may_be_ignored)
+            return Decision('deny' if denies else 'no opinion', error=str(e))
         if status.denied:
             error = 'webhook subject access review returned both allow and deny response' if status.allowed else ''
             return Decision('deny', status.reason, error)

@@ -16,7 +16,7 @@ _DOMAIN_CHARS = 63
 _NAME_CHARS = 32
 _VALUE_CHARS = 64
 _ENTRIES = 32
-_FIELDS = {
+DEVICE_FIELDS = {
     'driver': STRING,
     'attributes': map_of(STRING, map_of(STRING, DYN)),
     'capacity': map_of(STRING, map_of(STRING, Type(Quantity.cel_type))),
@@ -60,7 +60,7 @@ def selector_problem(expression: str, gates: Gates, *, stored: bool = False) -> 
     libraries = STORED if stored else for_new_expressions(gates)
     try:
         tree = check(
-            expression, {'device': struct('kubernetes.DRADevice', **_FIELDS, **shared)}, libraries | {'bindings'}
+            expression, {'device': struct('kubernetes.DRADevice', **DEVICE_FIELDS, **shared)}, libraries | {'bindings'}
         )
     except CompileError as e:
         return Problem('invalid', f'compilation failed: {e}')

@@ -58,19 +58,17 @@ _FORMATS: Mapping[str, Callable[[str], Any]] = {
     'duration': lambda text: duration(go_duration(text)),
     'byte': _bytes,
 }
-_LENIENT_FORMATS = {**_FORMATS, 'date-time': lambda text: timestamp(text.upper()), 'byte': base64.b64decode}
 _UNPARSED = {name: _unreadable(name if name == 'duration' else f'{name} formatted string') for name in _FORMATS}
+UNPARSED_ERRORS = frozenset(value.error for value in _UNPARSED.values())
+"""The errors of a rule that uses a string which does not have its format."""
 
 
-def _formatted(name: str, text: str, gates: Gates) -> Any:
-    """The value of a string with a format. If it cannot be parsed, a rule that uses it fails.
-
-    Such an error is not ratcheted. So lenient CEL keeps the string, with which a stored object can still be updated.
-    """
+def _formatted(name: str, text: str) -> Any:
+    """The value of a string with a format. If it cannot be parsed, a rule that uses it fails."""
     try:
-        return (_LENIENT_FORMATS if gates.has_lenient_cel else _FORMATS)[name](text)
+        return _FORMATS[name](text)
     except EvalError, ValueError:
-        return text if gates.has_lenient_cel else _UNPARSED[name]
+        return _UNPARSED[name]
 
 
 def type_of_decl(decl: Decl, name: str = 'selfType') -> Type:
@@ -97,7 +95,7 @@ def to_cel(props: SchemaProps | None, value: Any, made: dict[tuple[int, int], An
     if props is None:
         return value
     if isinstance(value, str):
-        return _formatted(props['format'], value, gates) if props.get('format') in _FORMATS else value
+        return _formatted(props['format'], value) if props.get('format') in _FORMATS else value
     if not isinstance(value, dict | list):
         if type(value) is WholeFloat:
             return _NoIntOrString() if props.get(INT_OR_STRING) else _NoInteger()

@@ -10,7 +10,7 @@ from typing import Any
 
 import orjson
 
-from kapi.cel.schemas import to_cel
+from kapi.cel.schemas import UNPARSED_ERRORS, to_cel
 from kapi.crd.paths import BadPath, resolve_field_path
 from kapi.crd.values import MISSING, NO_FIELD, paired, printed, step, unchanged
 from kapi.errors import CAUSES_MAX, Tally
@@ -23,7 +23,7 @@ from kcore.cel.parser import parse
 from kcore.cel.values import OPTIONAL_NONE, EvalError, NoOverload, OptionalValue
 from kcore.effort import spend
 from kcore.features import ungated
-from kcore.features.gates import DEFAULT, Gates
+from kcore.features.gates import Gates
 from kcore.meta.equality import equal
 
 RULES_WORD = 'x-kubernetes-validations'
@@ -160,15 +160,17 @@ class Evaluation:
     sound:  the old object is known to keep all rules.
     """
 
-    def __init__(self, gates: Gates = DEFAULT, *, ratchet: bool = False, sound: bool = False) -> None:
+    def __init__(self, gates: Gates, *, ratchet: bool = False, sound: bool = False) -> None:
         self._gates = gates
         self._ratchet = ratchet
         self._sound = sound
-        self.budget = Budget(gates)
+        self._budget = Budget(gates)
         self._stopped = False
         self._converted: dict[tuple[int, int], Any] = {}
         self._broken: list[Invalid] = []
         self.spared: list[Invalid] = []
+        self.stranding: list[Invalid] = []
+        """The errors of rules that an earlier release of Kubeling evaluated, so that a stored object may have them."""
         self._tally = Tally()
 
     def run(self, node: RuleNode, new: Any, old: Any, at: str = '') -> list[Invalid]:
@@ -213,8 +215,9 @@ class Evaluation:
         self, rule: CelRule, names: dict[str, Any], at: str, kind: str, value: Any, *, same: Callable[[], bool]
     ) -> None:
         named = rule.message or rule.source
+        is_unparsed = False
         try:
-            if self.budget.evaluate(rule.source, names) is not True:
+            if self._budget.evaluate(rule.source, names) is not True:
                 where = '.'.join(filter(None, (at, rule.field_path))) or NO_FIELD
                 error = _refusal(rule, where, self._subject(kind, value), self._message(rule, names))
                 spend(len(error.message) // 8)
@@ -226,13 +229,17 @@ class Evaluation:
         except OverBudget as e:
             self._stopped = True
             why = f"'{e}': no further validation rules will be run due to call cost exceeds limit for rule: {named}"
-            why = str(e) if self.budget.left < 0 else why
+            why = str(e) if self._budget.left < 0 else why
         except NoOverload as e:
             why = f"'{e}': call arguments did not match a supported operator, function or macro signature"
             why += f' for rule: {named}'
         except (EvalError, CompileError) as e:
             why = f'{e} evaluating rule: {named}'
-        self._refuse(Invalid(at or NO_FIELD, f'Invalid value: "{kind}": {why}'))
+            is_unparsed = str(e) in UNPARSED_ERRORS
+        error = Invalid(at or NO_FIELD, f'Invalid value: "{kind}": {why}')
+        if is_unparsed or self._budget.withdrawn:
+            self.stranding.append(error)
+        self._refuse(error)
 
     def _refuse(self, error: Invalid) -> None:
         self._broken.append(error)
@@ -250,7 +257,7 @@ class Evaluation:
         As upstream, a failed messageExpression falls back to the plain message. Raises OverBudget.
         """
         try:
-            found = self.budget.evaluate(rule.message_expression or 'null', names)
+            found = self._budget.evaluate(rule.message_expression or 'null', names)
         except EvalError, CompileError:
             return rule.text
         text = found.strip() if isinstance(found, str) else ''

@@ -25,7 +25,7 @@ from kcore.features.gates import Gates
 from kcore.meta import names
 from kcore.meta.equality import equal
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj, finalizers_of, get_path
+from kcore.meta.objects import Obj, deleting, finalizers_of, get_path
 
 CRD_TERMINATING_MESSAGE = 'create not allowed while custom resource definition is terminating'
 INT32_MAX = 2**31 - 1
@@ -64,13 +64,11 @@ class CustomStrategy(Strategy):
         self._terminating = terminating
         self._schema = schema
         self._values = Values(schema.props, gates)
-        self._rules = rules
+        self.rules = rules
         self._has_status = subresources.get('status') is not None
         self._scale = subresources.get('scale') or {}
         self._sound: set[int] = set()
         """Hashes of objects that passed all rules. Their unchanged parts need no second evaluation."""
-        self._may_call_extras = False
-        """Whether a rule has ever made a call on which Kubernetes fails."""
 
     def default(self, obj: Obj) -> None:
         self._schema.default(obj)
@@ -112,7 +110,7 @@ class CustomStrategy(Strategy):
     def _with_rules(self, broken: list[Invalid], new: Obj, old: Obj) -> Iterator[Invalid]:
         broken += self._values.repetitions(new, old)
         yield from broken
-        if self._rules is None:
+        if self.rules is None:
             return
         if not new['metadata'].get('name') or any(error.cause in _BLOCKING for error in broken):
             yield Invalid(NO_FIELD, f'Invalid value: {printed_null(self.gates)}: {_NOT_CHECKED}')
@@ -120,10 +118,9 @@ class CustomStrategy(Strategy):
         digest = _digest(new)
         is_sound = digest is not None and old is not MISSING and _digest(old) in self._sound
         evaluation = Evaluation(self.gates, ratchet=True, sound=is_sound)
-        found = evaluation.run(self._rules, new, old)
-        if evaluation.budget.extras and evaluation.budget.warnings():
-            self._may_call_extras = True
-        yield from found
+        found = evaluation.run(self.rules, new, old)
+        excused = evaluation.stranding if found and old is not MISSING and _only_finalizes(new, old) else ()
+        yield from (error for error in found if error not in excused)
         if digest is not None and not found and not evaluation.spared:
             if len(self._sound) >= SOUND_KEPT:
                 self._sound.clear()
@@ -158,20 +155,25 @@ class CustomStrategy(Strategy):
     def _leniencies(self, new: Obj, old: Obj | None) -> Iterator[Leniency]:
         if self._has_overflow and sets_overflowing(self._schema.props, new, old):
             yield Leniency(LenientCase.OVERFLOWING_MAXIMUM)
-        if self._rules is not None and self._may_call_extras:
-            evaluation = Evaluation(self.gates)
-            evaluation.run(self._rules, new, MISSING if old is None else old)
-            yield from (Leniency(LenientCase.CEL_CALL, text) for text in evaluation.budget.warnings())
+        if old is not None and _only_finalizes(new, old) and self.stranding_errors(old):
+            yield Leniency(LenientCase.FINALIZER_PAST_RULE)
+
+    def stranding_errors(self, obj: Obj) -> list[Invalid]:
+        """The errors that refuse each update of a stored object, although an earlier release accepted it."""
+        evaluation = Evaluation(self.gates, ratchet=True)
+        if self.rules is not None:
+            evaluation.run(self.rules, obj, obj)
+        return evaluation.stranding
 
     def _spared(self, new: Obj, old: Obj) -> Iterator[str]:
         """The rules that the object breaks in its unchanged parts, also outside of its status."""
-        if self._rules is not None and _digest(new) not in self._sound:
+        if self.rules is not None and _digest(new) not in self._sound:
             evaluation = Evaluation(self.gates, ratchet=True)
-            evaluation.run(self._rules, new, old)
+            evaluation.run(self.rules, new, old)
             yield from (f'{error.field}: {error.message}' for error in evaluation.spared)
 
     def warnings(self, new: Obj, old: Obj | None) -> Iterator[str]:
-        if self._rules is not None and old is not None:
+        if self.rules is not None and old is not None:
             yield from self._spared(new, old)
         yield from self._leniencies(new, old)
         known = finalizers_of(old or {})
@@ -180,6 +182,11 @@ class CustomStrategy(Strategy):
                 path = ' including a path (/)' if '.' in finalizer else ''
                 why = f'prefer a domain-qualified finalizer name{path} to avoid accidental conflicts'
                 yield f'metadata.finalizers: "{finalizer}": {why} with other finalizer writers'
+
+
+def _only_finalizes(new: Obj, old: Obj) -> bool:
+    """Whether an update changes only the metadata of an object that is being deleted."""
+    return deleting(old) and equal(new | {'metadata': None}, old | {'metadata': None})
 
 
 def _is_null(obj: Obj, path: str) -> bool:

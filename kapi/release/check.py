@@ -21,7 +21,7 @@ from kcore.meta.objects import Obj, annotations_of, controller_of, key_of, names
 from kcore.meta.podrefs import api_reference
 from kcore.pacing import Pacer
 
-Verdict = Literal['refused', 'deprecated', 'warning']
+Verdict = Literal['refused', 'deprecated', 'warning', 'broken']
 CHECK_FACTOR = 8
 """How many times dearer than decoding an object it is to validate it for two releases."""
 _COMPONENT_USERS = ('system:kube-', 'system:node:', 'system:apiserver', 'kubeling:')

@@ -105,9 +105,9 @@ class ApiServer(Services):
         self.catalog = Catalog(apis.served_kinds(self.choice), gates)
         self.schemas = Schemas(gates)
         proxies = ProxyChoice(env.clock, partial(in_cluster, self.cache))
-        self._authorization = Authorization(config, env, self.cache, gates, proxies)
-        self.rbac = self._authorization.rbac
-        self.authz = self._authorization.chain
+        self.authorization = Authorization(config, env, self.cache, gates, proxies)
+        self.rbac = self.authorization.rbac
+        self.authz = self.authorization.chain
         self.authentication = Authentication(
             config,
             env,
@@ -262,7 +262,7 @@ class ApiServer(Services):
         await self.transport.close()
         await self.authentication.close()
         await self.webhooks.close()
-        await self._authorization.close()
+        await self.authorization.close()
         if self.audit_log is not None:
             self.audit_log.close()
         self.history.archive.close()
@@ -278,7 +278,7 @@ class ApiServer(Services):
             **({'history': self.history.recorder.run} if self.history.enabled else {}),
             **({'usage history': self.trends.run} if self.config.kubelet_client_cert else {}),
             **({'admission manifests': self.manifests.run} if self.manifests else {}),
-            **({'authorization config': self._authorization.follow} if self.config.authorization_config else {}),
+            **({'authorization config': self.authorization.follow} if self.config.authorization_config else {}),
             **({'authentication configuration': follow_issuers} if self.config.authentication_config else {}),
             'definitions': DefinitionLoop(self.own, self.custom).run,
             'apiservices': ApiServices(self.own, self.catalog, self.custom, self.aggregator, self.transport).run,

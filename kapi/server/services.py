@@ -4,12 +4,14 @@ from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime
 
 from kapi.admission.chain import AdmissionChain
+from kapi.admission.manifests import AdmissionManifests
 from kapi.admission.podsecurity.settings import PodSecuritySettings
 from kapi.aggregation.aggregator import Aggregator
 from kapi.audit.audit import AuditLog
 from kapi.authn.build import Authentication
 from kapi.authn.tokens import TokenIssuer
 from kapi.authn.union import Authenticators
+from kapi.authz.build import Authorization
 from kapi.authz.rbac import Rbac
 from kapi.authz.union import Authorizers
 from kapi.backends import BackendTransport
@@ -82,9 +84,11 @@ class Services:
     authentication: Authentication
     authn: Authenticators
     tokens: TokenIssuer
+    authorization: Authorization
     authz: Authorizers
     rbac: Rbac
     admission: AdmissionChain
+    manifests: AdmissionManifests | None
     pod_security: PodSecuritySettings
     audit_log: AuditLog | None
 

@@ -251,7 +251,9 @@ class Survey:
             advice = 'Correct the selector, or add such a device. `kctl get resourceslices -o yaml` shows them all.'
             return Cause('NoMatchingDevice', f'{title} excludes {counted(len(lost), "device")}', advice, details)
 
-        return Step(title, lambda device: selector.verdict(device, self._selecting) is True, excluded)
+        return Step(
+            title, lambda device: selector.verdict(device, self._selecting, self.reader.gates) is True, excluded
+        )
 
 
 class Step(NamedTuple):

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from kcore.allocator.inventory import Device, SelectorFailure
+from kcore.features.gates import Gates
 from kcore.meta.devices import tolerates
 from kcore.meta.objects import Obj, key_of, name_of, spec_of
 
@@ -50,14 +51,14 @@ class DeviceSelector(NamedTuple):
     number: int
     expression: str
 
-    def verdict(self, device: Device, effort: StepLimit) -> bool | SelectorFailure:
+    def verdict(self, device: Device, effort: StepLimit, gates: Gates) -> bool | SelectorFailure:
         """Whether the selector matches, or its error. Raises OutOfSteps."""
         known = device.verdicts.get(self.expression)
         if known is None:
             from kcore.allocator.selectors import evaluate  # noqa: PLC0415 — most clusters never need CEL here
 
             effort.spend(EVALUATION_STEPS)
-            known, cost = evaluate(self.expression, device.id.driver, device.obj)
+            known, cost = evaluate(self.expression, device.id.driver, device.obj, gates)
             effort.spent += cost
             if len(device.verdicts) >= VERDICTS_MAX:
                 device.verdicts.clear()

@@ -214,7 +214,7 @@ class DeviceSearch:
 
     def _selects(self, request: DeviceRequest, device: Device) -> bool:
         for selector in request.selectors:
-            verdict = selector.verdict(device, self._selecting)
+            verdict = selector.verdict(device, self._selecting, self._gates)
             if isinstance(verdict, SelectorFailure):
                 message = verdict.message
                 where = f'{selector.origin}: selector #{selector.number}'

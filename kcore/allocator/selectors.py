@@ -12,15 +12,16 @@ from kcore.cel.engine import BUDGET, Budget, OverBudget
 from kcore.cel.lexer import CompileError
 from kcore.cel.library import implementation
 from kcore.cel.values import Domains, EvalError, NoSuchKey, type_name
+from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 
 VALUES_KEPT = 1_024
 """Parsed quantities and versions that are kept, because the devices of a driver share most of theirs."""
 
 
-def evaluate(expression: str, driver: str, device: Obj) -> tuple[bool | SelectorFailure, int]:
+def evaluate(expression: str, driver: str, device: Obj, gates: Gates) -> tuple[bool | SelectorFailure, int]:
     """Whether the selector matches a device of a slice, or else its error; and the cost in CEL's units."""
-    budget = Budget()
+    budget = Budget(gates)
     try:
         result = budget.evaluate(expression, {'device': _variable(driver, device)})
     except OverBudget:

@@ -15,11 +15,11 @@ MISTAKES_MAX = 100
 
 def check(source: str, names: Mapping[str, Type], libraries: frozenset[str]) -> TypedNode:
     """Parse and type-check an expression. `libraries` are those of `kcore.cel.releases`. Raises CompileError."""
-    lenient = 'extras' in libraries
+    is_new = 'stored forms' not in libraries
     try:
-        checker = Checker(parse(source, strict=not lenient), names, libraries)
+        checker = Checker(parse(source, strict=is_new), names, libraries)
         mistakes = checker.mistakes
-        if not mistakes and not lenient:
+        if not mistakes and is_new:
             mistakes += literals.mixed(checker.tree)
             if 'checked literals' in libraries:
                 mistakes += literals.malformed(checker.tree)

@@ -12,6 +12,7 @@ from kcore.caches import sized_cache
 from kcore.cel.library import implementation
 from kcore.cel.library.lists import sorted_by
 from kcore.cel.library.operators import has_key
+from kcore.cel.library.withdrawn import advice
 from kcore.cel.names import unescape
 from kcore.cel.parser import EXPRESSIONS_KEPT, Expr, TooDeep, parse
 from kcore.cel.prices import PRICES, TURNS
@@ -28,7 +29,7 @@ from kcore.cel.values import (
     UnreadableValue,
 )
 from kcore.features import ungated
-from kcore.features.gates import LENIENT, Gates
+from kcore.features.gates import Gates
 
 CALL_COST_MAX = 1_000_000
 """The cost limit of one evaluation, in cel-go's units: 1 for an access or a simple call."""
@@ -36,6 +37,7 @@ BUDGET = 10_000_000
 """The cost limit of all rules on one object, or of all expressions of one policy."""
 _EVALUATION_EFFORT = 8
 _ABSENT = object()
+_LONG_SORT = 'Kubernetes charges a sort for each pair of its items, so about 700 exceed the cost limit; bound the list'
 
 
 class OverBudget(Exception):
@@ -45,30 +47,29 @@ class OverBudget(Exception):
 class Budget:
     """The remaining cost budget of a series of evaluations."""
 
-    def __init__(self, gates: Gates = LENIENT) -> None:
+    def __init__(self, gates: Gates) -> None:
         self.gates = gates
         self.left = BUDGET
-        self.extras: set[tuple[str, str]] = set()
-        """The library and the name of each function that was called and that some release of Kubernetes lacks."""
+        self.has_sorted = False
+        self.withdrawn = ''
+        """The cause and the remedy, once a call has failed that an earlier release of Kubeling evaluated.
 
-    def warnings(self) -> list[str]:
-        """Warnings about the calls so far on which this release of Kubernetes would fail.
-
-        Only a cluster with lenient CEL makes such calls, because its stored expressions may need them.
+        The expression may have refused the request there, so no failure policy may ignore an error after that.
+        An error cannot carry this, because `&&` and `||` raise only the first of several.
         """
-        lacking = sorted(name for library, name in self.extras if library not in libraries_of_release(self.gates))
-        return [f'Kubernetes {self.gates.release} fails on this use of {name}()' for name in dict.fromkeys(lacking)]
 
     def evaluate(self, source: str, names: Mapping[str, Any]) -> Any:
         """Evaluate an expression and charge its cost. Raises CompileError, EvalError, OverBudget."""
         allowed = min(self.left, CALL_COST_MAX)
         afforded = effort.affordable(allowed)
-        frame = _Frame(dict(names), afforded, self, allowed - afforded)
+        frame = _Frame(dict(names), afforded, self)
         try:
             return _program(source)(frame)
         except RecursionError:
             raise TooDeep from None
         except OverBudget:
+            if self.has_sorted:
+                self.withdrawn = _LONG_SORT
             if allowed == CALL_COST_MAX:
                 raise OverBudget(f'operation cancelled: actual cost limit exceeded ({CALL_COST_MAX})') from None
             why = 'validation failed due to running out of cost budget, no further validation rules will be run'
@@ -84,8 +85,6 @@ class _Frame:
     names: dict[str, Any]
     left: int
     budget: Budget
-    withheld: int
-    """The cost that CEL allows beyond `left`, but the running meter does not."""
 
 
 Step = Callable[[_Frame], Any]
@@ -283,12 +282,11 @@ def _call(name: str, parts: list[Step], price: Callable[..., int] | None) -> Ste
         given = [part(f) for part in parts]
         overload = implementation(name, *map(type, given))
         if overload.library in NOT_EVERYWHERE:
-            if f.budget.gates.has_lenient_cel:
-                f.budget.extras.add((overload.library, name))
-            elif overload.library not in libraries_of_release(f.budget.gates):
+            if overload.library not in libraries_of_release(f.budget.gates):
+                f.budget.withdrawn = advice(name, overload.library)
                 raise NoOverload
             if name in {'sort', 'distinct'}:
-                _charge_comparisons(f, name, given[0])
+                _charge_comparisons(f, given[0])
         f.left -= 1 if price is None else price(*given)
         if f.left < 0:
             raise OverBudget
@@ -297,16 +295,13 @@ def _call(name: str, parts: list[Step], price: Callable[..., int] | None) -> Ste
     return run
 
 
-def _charge_comparisons(f: _Frame, name: str, items: list[Any]) -> None:
-    """Charge a call for each pair of the items, as upstream does. Lenient CEL only notes if that exceeds the limit."""
+def _charge_comparisons(f: _Frame, items: list[Any]) -> None:
+    """Charge a call for each pair of the items, as upstream does."""
     factor = 2.1 if items and isinstance(items[0], str | bytes) else 2
-    price = int(factor * len(items) ** 2)
-    if not f.budget.gates.has_lenient_cel:
-        f.left -= price
-        if f.left < 0:
-            raise OverBudget
-    elif price > f.left + f.withheld:
-        f.budget.extras.add(('extras', name))
+    f.budget.has_sorted = True
+    f.left -= int(factor * len(items) ** 2)
+    if f.left < 0:
+        raise OverBudget
 
 
 def _last_index(target: Step, part: Step) -> Step:
@@ -355,7 +350,7 @@ def _loop(e: Expr, parts: list[Step]) -> Step:
             found = _fold(e.word, f, rounds, body)
             if e.word != 'sortBy':
                 return found
-            _charge_comparisons(f, e.word, found)
+            _charge_comparisons(f, found)
             return sorted_by(_list(over), found)
         finally:
             f.names = outer

@@ -42,11 +42,11 @@ def _join(items: list[Any], separator: str = '') -> int:
 _SCANS = (
     'lowerAscii', 'upperAscii', 'substring', 'trim', 'bytes', 'strings.quote', 'jsonpatch.escapeKey',
     'url', 'isURL', 'ip', 'isIP', 'ip.isCanonical', 'cidr', 'isCIDR', 'quantity', 'isQuantity', 'semver', 'isSemver',
-    'duration', 'startsWith', 'endsWith', 'base64.encode', 'base64.decode', 'reverse', 'slice',
+    'duration', 'startsWith', 'endsWith', 'reverse', 'slice',
 )  # fmt: skip
 _WALKS = (
     'isSorted', 'sum', 'min', 'max', 'indexOf', 'lastIndexOf', 'optional.unwrap', 'unwrapOpt', 'sort', 'distinct',
-    'includes', 'math.greatest', 'math.least',
+    'includes',
 )  # fmt: skip
 TURNS: Mapping[str, tuple[int, int]] = {
     'all': (3, 0),

@@ -20,10 +20,10 @@ _ACCEPTED = {
     'includes': ungated.NEW_CEL_INCLUDES,
 }
 """For each CEL library, the gate or rule that lets new expressions use it. `_EVALUATED` has those for evaluation."""
-STORED = _ALWAYS | _ACCEPTED.keys() | {'patches', 'extras'}
-"""The libraries for stored expressions, including that of mutating policies and `kcore.cel.library.extras`."""
-NOT_EVERYWHERE = frozenset({'extras', *_EVALUATED})
-"""The libraries that some release of Kubernetes does not evaluate. Lenient CEL evaluates all."""
+STORED = _ALWAYS | _ACCEPTED.keys() | {'patches', 'stored forms', 'withdrawn'}
+"""The libraries with which a stored expression compiles. Evaluation has only those of `libraries_of_release`."""
+NOT_EVERYWHERE = frozenset({'withdrawn', *_EVALUATED})
+"""The libraries that some release of Kubernetes does not evaluate."""
 
 
 def for_new_expressions(gates: Gates) -> frozenset[str]:

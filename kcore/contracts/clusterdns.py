@@ -3,6 +3,7 @@
 CLUSTER_DOMAIN = 'cluster.local'
 NAMESPACE = 'kube-system'
 SERVICE = 'kube-dns'
+SERVICE_KEY = f'{NAMESPACE}/{SERVICE}'
 PORT = 53
 DNS_CONFIGMAPS = ('coredns', 'coredns-custom')
 """The ConfigMaps in NAMESPACE with the name servers' settings. Every node may read them."""

@@ -15,6 +15,8 @@ RELEASE_PATH = '/kubeling/release'
 """The URL path at which GET returns an API server's `ReleaseChoice`, and PUT takes a `RequestedChoice`."""
 CHECK_PATH = f'{RELEASE_PATH}/check'
 """The URL path at which POST takes a `RequestedChoice`, and reports what it would deprecate or refuse."""
+BROKEN_PATH = f'{RELEASE_PATH}/broken'
+"""The URL path at which GET reports the CEL expressions that fail. `?objects` adds the stranded objects."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,15 +41,15 @@ class ReleaseChoice:
     is_inherited: bool = False
     """Whether the cluster is older than this record. It keeps the kinds that Kubeling served ahead of Kubernetes."""
     is_exact: bool = False
-    """False for a cluster whose stored choice lacks this field. What it has stored may rely on two leniencies:
-    CEL evaluates more than on Kubernetes, and a reference with its owner's uid and a wrong name keeps the dependent.
+    """True for a cluster that 0.9.0 or a later release has created. No behaviour depends on it.
+
+    It is written until 0.11.0, because the servers and managers of 0.9.0 are lenient without it.
     """
 
     @property
     def gates(self) -> Gates:
         """The feature gates that result from the release and the settings. Raises BadSetting."""
-        gates = gates_of(self.release, self.feature_gates)
-        return gates if self.is_exact else replace(gates, has_lenient_cel=True)
+        return gates_of(self.release, self.feature_gates)
 
     @staticmethod
     def of(requested: RequestedChoice) -> ReleaseChoice:

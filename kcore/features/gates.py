@@ -27,8 +27,6 @@ class Gates:
     """The minor release. It selects data files and is shown to people; behaviour depends on `is_enabled` alone."""
     changed: frozenset[str] = frozenset()
     """The gates that differ from the release's defaults."""
-    has_lenient_cel: bool = False
-    """Whether CEL evaluates what fails on Kubernetes, for the sake of stored objects. Only an API server knows it."""
     _states: dict[str, bool] = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:
@@ -133,5 +131,3 @@ def _setting(text: str, minor: int) -> tuple[str, bool]:
 
 DEFAULT = gates_of()
 """The gates of a new cluster."""
-LENIENT = Gates(NEWEST, has_lenient_cel=True)
-"""For the evaluation of stored expressions where the cluster's age is not known."""

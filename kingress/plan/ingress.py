@@ -4,17 +4,16 @@ from collections import defaultdict
 from dataclasses import replace
 from typing import Any
 
-from kcore.contracts import leniency
 from kcore.contracts.balancer import INGRESS_ANNOTATION, entries_of
-from kcore.contracts.ingress import CONTROLLER, DEFAULT_MARK, INGRESSCLASSES, INGRESSES, class_of
+from kcore.contracts.ingress import INGRESSCLASSES, INGRESSES, class_of
 from kcore.meta.gvk import SERVICES
-from kcore.meta.objects import Obj, annotations_of, key_of, name_of, namespace_of, spec_of, uid_of
+from kcore.meta.objects import Obj, key_of, name_of, namespace_of, spec_of, uid_of
 from kingress.plan import localhost
 from kingress.plan.addresses import Frontend
 from kingress.plan.annotations import Annotations
 from kingress.plan.hosts import HostSettings
 from kingress.plan.model import Port, RoutingPlan, Unusable
-from kingress.plan.nginx import IGNORED_CANARY, NGINX, is_for_nginx, refusals
+from kingress.plan.nginx import IGNORED_CANARY, NGINX, closing_refusals, served_classes
 from kingress.plan.served import Served
 from kingress.plan.specs import SPECIAL, hosts_of, paths_of
 from kingress.plan.tls import Certificates, Contexts
@@ -65,10 +64,8 @@ async def _serve(plan: RoutingPlan, ours: list[Obj]) -> None:
 def _select(plan: RoutingPlan) -> list[Obj]:
     """The Ingresses to serve. One that has moved to another class loses our address."""
     classes = plan.oldest_first(INGRESSCLASSES)
-    served = {name_of(c): spec_of(c).get('controller') == CONTROLLER for c in classes}
-    own = sorted(name for name in served if served[name])
-    served[''] = any(served[name_of(c)] and annotations_of(c).get(DEFAULT_MARK) == 'true' for c in classes)
-    served.setdefault(NGINX, bool(own))
+    served = served_classes(classes)
+    own = sorted(name_of(c) for c in classes if served[name_of(c)])
     key = key_of({'metadata': SERVICE})
     ours = []
     address = _status_entries(plan.entries(plan.get(SERVICES, key) or {}))
@@ -122,7 +119,8 @@ class _Table:
             await plan.pause()
             with plan.alone(ingress):
                 notes = Annotations(plan, ingress, served=own, redirects_to_tls=class_of(ingress) == NGINX)
-                self._refuse_paths(ingress)
+                for text in closing_refusals(ingress):
+                    plan.close(ingress, 'RefusedByNginx', text)
                 if notes.canary:
                     plan.warn(ingress, 'NotServed', 'a canary Ingress gets no traffic; use the weights of an HTTPRoute')
                     self._canaries |= {(host, entry.get('path')): notes for host, entry in paths_of(ingress)}
@@ -145,15 +143,6 @@ class _Table:
                 unmatched = filters.refuse(404, 'no rule matches this host and path')
                 self.hosts[host].add('prefix', b'/', _answering(check, unmatched))
         return contexts
-
-    def _refuse_paths(self, ingress: Obj) -> None:
-        """Close an Ingress that is written for ingress-nginx, and that it would refuse for a path."""
-        plan = self._plan
-        for text in refusals(ingress) if is_for_nginx(ingress) else ():
-            if leniency.is_lenient(plan.get(SERVICES, leniency.SERVICE_KEY)):
-                plan.warn(ingress, 'RefusedByNginx', text)
-            else:
-                plan.close(ingress, 'RefusedByNginx', f'{text}. All requests get 503')
 
     def _survey(self, ingress: Obj, notes: Annotations) -> None:
         namespace = namespace_of(ingress)

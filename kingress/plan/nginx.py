@@ -5,10 +5,10 @@ Source: kubernetes/ingress-nginx, internal/ingress/{inspector,annotations}.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
-from kcore.contracts.ingress import class_of
-from kcore.meta.objects import Obj, annotations_of
+from kcore.contracts.ingress import CONTROLLER, DEFAULT_MARK, class_of
+from kcore.meta.objects import Obj, annotations_of, name_of, spec_of
 from kingress.plan.specs import PREFIX, paths_of
 
 NGINX = 'nginx'
@@ -37,6 +37,13 @@ _NEUTRAL_VALUES = frozenset({'', '0', 'false', 'off', '1.1', 'all'})
 """The values with which those change nothing. The last two are the defaults of proxy-http-version and satisfy."""
 
 
+def served_classes(classes: Sequence[Obj]) -> dict[str, bool]:
+    """Whether we serve each class name, given all IngressClasses. An Ingress without a class has the empty name."""
+    served = {name_of(c): spec_of(c).get('controller') == CONTROLLER for c in classes}
+    is_default = any(served[name_of(c)] and annotations_of(c).get(DEFAULT_MARK) == 'true' for c in classes)
+    return {NGINX: any(served.values()), '': is_default, **served}
+
+
 def is_for_nginx(ingress: Obj) -> bool:
     """Whether the Ingress's class or annotations name ingress-nginx."""
     return NGINX in class_of(ingress) or any(key.startswith(PREFIX) for key in annotations_of(ingress))
@@ -52,6 +59,11 @@ def effective_names(ignored: Mapping[str, str]) -> list[str]:
     return sorted(name for name in ignored.keys() & _EFFECTIVE if ignored[name].strip().lower() not in _NEUTRAL_VALUES)
 
 
+def closing_refusals(ingress: Obj) -> list[str]:
+    """Why an Ingress is closed: it is written for ingress-nginx, which would refuse it for a path."""
+    return [f'{text}. All requests get 503' for text in refusals(ingress)] if is_for_nginx(ingress) else []
+
+
 def refusals(ingress: Obj) -> Iterator[str]:
     for _, entry in paths_of(ingress):
         path = entry.get('path') or ''
@@ -59,6 +71,6 @@ def refusals(ingress: Obj) -> Iterator[str]:
         words = [word for word in _FORBIDDEN if word in path]
         words += [word for word in _DIRECTIVES if word in path.rpartition(';')[0]]
         if words:
-            yield f'{refusal}, because it contains {words[0]}'
+            yield f'{refusal}, because it contains {words[0]}; choose another path'
         elif entry['pathType'] != 'ImplementationSpecific' and not _PLAIN.fullmatch(path):
             yield f'{refusal} with pathType {entry["pathType"]}; use ImplementationSpecific'

@@ -199,7 +199,6 @@ class AgentParts:
             name_server=name_server,
             pod_dns=config.cluster_dns,
             dns_relay=self._network.dns_relay if self._network else '',
-            is_lenient=self._objects.is_lenient,
             cluster_domain=config.cluster_domain,
             pod_network=config.pod_network,
             store=self._volumes.store,

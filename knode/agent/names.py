@@ -11,9 +11,8 @@ from prometheus_client import CollectorRegistry
 
 from kclient.api import Client
 from kclient.informer import Informer, strip_managed_fields
-from kcore.contracts.clusterdns import PORT
+from kcore.contracts.clusterdns import PORT, SERVICE_KEY
 from kcore.contracts.gap_recorder import GapRecorder
-from kcore.contracts.leniency import SERVICE_KEY, is_lenient
 from kcore.contracts.nat64 import in_family
 from kcore.env.net import connect_or_close
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, families_of, family_of, ip_address, ip_ranges, split_address
@@ -112,7 +111,7 @@ class NameService:
         self.relays: tuple[tuple[str, Backend], ...] = ()
         """Where the proxy sends the queries for the machine's name servers, with each protocol."""
         self.on_relays: Callable[[], None] = lambda: None
-        self.tasks: Tasks = {'watch namespaces': watch.run, 'extra names': self._follow_settings}
+        self.tasks: Tasks = {'watch namespaces': watch.run, 'extra names': self._settings.run}
         """The tasks that talk to the API."""
         self.servers: Tasks = {'name server': self._serve}
         if networks is not None and self._relay_address != config.cluster_dns:
@@ -133,7 +132,6 @@ class NameService:
 
     def _on_service(self, old: Obj | None, new: Obj | None) -> None:
         if key_of(new or old or {}) == SERVICE_KEY:
-            self._settings.set_lenient(is_lenient=is_lenient(new))
             self._changed.set()
 
     async def _until(self, *, replaced: bool) -> None:
@@ -146,10 +144,6 @@ class NameService:
         """Wait for the caches, so that no existing name is denied."""
         for informer in self._informers:
             await informer.synced()
-
-    async def _follow_settings(self) -> NoReturn:
-        await self._synced()  # the Service decides how they are read
-        await self._settings.run()
 
     async def _serve(self) -> NoReturn:
         await self._synced()

@@ -137,8 +137,6 @@ class NodeServices:
     """The name server's address for pods with their own network, where port 53 needs no privilege."""
     dns_relay: str = ''
     """The address at which such pods reach the machine's name servers, whatever addresses those have."""
-    is_lenient: Callable[[], bool] = lambda: False
-    """See `kcore.contracts.leniency`."""
     cluster_domain: str = CLUSTER_DOMAIN
     pod_network: Network = 'auto'
     node_network: NodeNetwork | None = None

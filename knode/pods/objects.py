@@ -9,7 +9,6 @@ import orjson
 from kclient.api import Client, expect_success
 from kclient.errors import NotFound
 from kclient.informer import Informer, by_namespace
-from kcore.contracts import leniency
 from kcore.contracts.programs import POD_SECURITY_HEADER, labelled_level
 from kcore.meta.gvk import CONFIGMAPS, SERVICEACCOUNTS, SERVICES, Resource
 from kcore.meta.objects import Obj, key_of, namespace_of, spec_of
@@ -97,11 +96,6 @@ class ApiObjects:
         answer = await self._client.create(SERVICEACCOUNTS, request, subresource='token', name=account)
         ahead = parse_time(answer['metadata']['creationTimestamp']) - self._client.env.clock.wall()
         return str(answer['status']['token']), math.ceil(ahead.total_seconds())  # the stamp was rounded down
-
-    def is_lenient(self) -> bool:
-        """See `kcore.contracts.leniency`. Until the Services are read, a pod keeps all that it may have had."""
-        services = self.service_informer
-        return not services.has_synced or leniency.is_lenient(services.store.get(leniency.SERVICE_KEY))
 
     def services(self, namespace: str, *, own_network: bool) -> Iterable[Obj]:
         """The Services of a namespace, and the Service `kubernetes`.

@@ -19,6 +19,7 @@ from kcore.cel.parser import parse
 from kcore.cel.releases import STORED
 from kcore.cel.types import DYN
 from kcore.cel.values import TYPE_NAMES, EvalError, UInt
+from kcore.features.gates import DEFAULT
 
 TOKEN = re.compile(r""""(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|#.*|[{}<>]|[\w.+/-]+""")
 MESSAGES = re.compile(r'TestAllTypes|google\.protobuf|object_value|enum_value|container|unknown|check_only')
@@ -68,7 +69,7 @@ def failure(source: str, test: Any) -> str:
     names = {b['key'][0].decode(): value_of(b['value'][0]['value'][0]) for b in test['bindings']}
     fails = test['eval_error'] or test['any_eval_errors']
     try:
-        found = Budget().evaluate(source, names)
+        found = Budget(DEFAULT).evaluate(source, names)
     except (CompileError, EvalError) as e:
         return '' if fails else str(e)
     wanted: Any = True

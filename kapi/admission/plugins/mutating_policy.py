@@ -101,7 +101,7 @@ class MutatingPolicies(DynamicPlugin):
         scope = partial(self._policies.scope, seen, bound, params, decisions)
         for mutation in bound.rules.get('mutations') or ():
             try:
-                obj = await decisions.during(partial(self._mutated, seen, mutation, scope, bound.title))
+                obj = await decisions.during(partial(self._mutated, seen, mutation, scope))
             except patch.ValueDiffers:  # a `test` operation makes a patch conditional
                 applied = True
                 continue
@@ -127,14 +127,12 @@ class MutatingPolicies(DynamicPlugin):
                 'CustomResourceDefinitions are created and when they are available.'
             )
 
-    def _mutated(self, seen: Attributes, mutation: Obj, new_scope: Callable[[], Scope], title: str) -> Obj:
+    def _mutated(self, seen: Attributes, mutation: Obj, new_scope: Callable[[], Scope]) -> Obj:
         """A copy of the object after one mutation. Raises CelError, Undecided, InternalError, ValueDiffers."""
         assert seen.obj is not None
         is_patch = mutation.get('patchType') == 'JSONPatch'
-        scope = new_scope()
         source = mutation.get('jsonPatch' if is_patch else 'applyConfiguration') or {}
-        wanted = scope.value(source.get('expression') or '')
-        seen.warnings += scope.warnings(title)
+        wanted = new_scope().value(source.get('expression') or '')
         if is_patch:
             return decoded(seen, _patched(seen.obj, wanted), self._conform, 'Strict')
         try:
@@ -167,11 +165,12 @@ class MutatingPolicies(DynamicPlugin):
 
 def _failure(bound: BoundPolicy, error: CelError, reason: str) -> Failures:
     """The message and reason with which an error denies the write; empty if the failurePolicy ignores it."""
-    if bound.may_fail:
+    why = error.unless_ignored(may_fail=bound.may_fail)
+    if not why:
         return []
     if isinstance(error, PolicyError):
-        return [(f'policy "{bound.name}" denied request: {error}', reason)]
-    return [(f"policy '{bound.name}' with binding '{name_of(bound.binding)}' denied request: {error}", reason)]
+        return [(f'policy "{bound.name}" denied request: {why}', reason)]
+    return [(f"policy '{bound.name}' with binding '{name_of(bound.binding)}' denied request: {why}", reason)]
 
 
 def _patched(obj: Obj, operations: Any) -> Obj:

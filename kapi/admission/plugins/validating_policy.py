@@ -107,10 +107,10 @@ class ValidatingPolicies(DynamicPlugin):
             if not self._policies.holds(a, bound, params, decisions):
                 return []
         except CelError as e:
-            return [] if bound.may_fail else self._act(a, bound, Broken(str(e)))
+            why = e.unless_ignored(may_fail=bound.may_fail)
+            return self._act(a, bound, Broken(why)) if why else []
         scope = self._policies.scope(a, bound, params, decisions)
         denials = [denial for broken in _judge(bound, scope) for denial in self._act(a, bound, broken)]
-        a.warnings += scope.warnings(bound.title)
         for note in bound.rules.get('auditAnnotations') or ():
             try:
                 value = scope.value(note.get('valueExpression') or 'null')
@@ -146,8 +146,9 @@ def _judge(bound: BoundPolicy, scope: Scope) -> Iterator[Broken]:
             if not scope.truth(rule['expression']):
                 yield Broken(scope.message(rule), rule.get('reason') or 'Invalid', index)
         except CelError as e:
-            if not bound.may_fail:
-                yield Broken(str(e), index=index)
+            why = e.unless_ignored(may_fail=bound.may_fail)
+            if why:
+                yield Broken(why, index=index)
 
 
 def _failure(bound: BoundPolicy, error: CelError) -> list[Broken]:

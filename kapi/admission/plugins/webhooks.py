@@ -98,23 +98,21 @@ class _Webhooks(DynamicPlugin):
             raise InternalError(f'failed calling webhook "{hook.name}": {e}') from None
 
     async def holds(self, hook: Hook, seen: Attributes, decisions: Decisions) -> bool:
-        """Whether the match conditions are true. Raises Forbidden if one fails, and the failurePolicy is Fail."""
+        """Whether the match conditions are true. Raises Forbidden if one fails, unless that is ignored."""
         conditions = hook.spec.get('matchConditions')
         if not conditions:
             return True
 
         def evaluate() -> bool:
-            scope = Scope(condition_names(seen), decisions, seen.kind.strategy.gates)
-            is_met = scope.holds(conditions)
-            seen.warnings += scope.warnings(f'webhook "{hook.name}"')
-            return is_met
+            return Scope(condition_names(seen), decisions, seen.kind.strategy.gates).holds(conditions)
 
         try:
             return await decisions.during(evaluate)
         except CelError as e:
-            if hook.may_fail:
+            why = e.unless_ignored(may_fail=hook.may_fail)
+            if not why:
                 return False
-            raise Forbidden.on(seen.request_kind.resource, seen.review_name, str(e)) from None
+            raise Forbidden.on(seen.request_kind.resource, seen.review_name, why) from None
 
     async def call(self, hook: Hook, a: Attributes, *, mutating: bool) -> Response:
         """Call a webhook, and return its response if it allows the write. Raises CallFailed, Denied."""

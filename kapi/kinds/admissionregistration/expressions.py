@@ -27,7 +27,7 @@ class Expressions:
     """
 
     def __init__(self, obj: Field) -> None:
-        self._stored = set(_texts(obj.old))
+        self._stored = {source for _, source in expressions_in(obj.old)}
         self._changed = obj['spec']['paramKind'].changed or obj['spec']['variables'].changed
         """Whether paramKind or the variables changed. Only then can an update break a stored expression."""
         self._names = {**COMMON_VARIABLES, **({'params': DYN} if obj['spec']['paramKind'].given else {})}
@@ -68,17 +68,17 @@ class Expressions:
         more:  further variables.
         also:  further libraries.
         """
-        lenient = field.text in self._stored
+        is_stored = field.text in self._stored
         try:
             if len(field.text.encode()) > EXPRESSION_BYTES_MAX:
                 raise CompileError(f'the expression exceeds {EXPRESSION_BYTES_MAX} bytes')
-            libraries = STORED if lenient else for_new_expressions(field.gates) | also
+            libraries = STORED if is_stored else for_new_expressions(field.gates) | also
             tree = check(field.text, {**self._names, **more}, libraries)
         except CompileError as e:
-            if field.text not in self._stored or self._changed:
+            if not is_stored or self._changed:
                 field.invalid(f'compilation failed: {e}')
             return DYN
-        if wanted and tree.type not in wanted and not (lenient and tree.type == DYN):
+        if wanted and tree.type not in wanted and not (is_stored and tree.type == DYN):
             shown = f'one of [{" ".join(map(_full_name, wanted))}]' if len(wanted) > 1 else wanted[0]
             field.invalid(f'must evaluate to {shown} but got {_full_name(tree.type)}')
         else:
@@ -93,9 +93,13 @@ def _full_name(t: Type) -> str:
     return f'{name}({", ".join(map(_full_name, t.of))})' if t.of else name
 
 
-def _texts(value: Any) -> Iterator[str]:
-    for key, item in value.items() if isinstance(value, dict) else enumerate(value if isinstance(value, list) else ()):
+def expressions_in(value: Any, at: str = '') -> Iterator[tuple[str, str]]:
+    """The path and the text of each CEL expression in a part of an object."""
+    if isinstance(value, list | tuple):
+        for i, item in enumerate(value):
+            yield from expressions_in(item, f'{at}[{i}]')
+    for key, item in value.items() if isinstance(value, dict) else ():
         if isinstance(item, str) and key in {'expression', 'messageExpression', 'valueExpression'}:
-            yield item
+            yield f'{at}.{key}', item
         else:
-            yield from _texts(item)
+            yield from expressions_in(item, f'{at}.{key}')

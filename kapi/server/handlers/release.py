@@ -2,15 +2,17 @@
 
 import orjson
 
+from kapi.admission.typechecking import TypeChecking
 from kapi.errors import BadRequest, MethodNotAllowed, UnknownPath
-from kapi.release import apis, check, record
+from kapi.release import apis, check, expressions, record
 from kapi.server import bodies
 from kapi.server.context import Context, Reply
 from kcore.bad_setting import BadSetting
-from kcore.features.choice import CHECK_PATH, RELEASE_PATH, RequestedChoice, parse
+from kcore.features.choice import BROKEN_PATH, CHECK_PATH, RELEASE_PATH, RequestedChoice, parse
 
 FINDINGS_MAX = 2_000
 """The most findings that a release check lists. The rest is only counted."""
+_PATHS = frozenset({RELEASE_PATH, CHECK_PATH, BROKEN_PATH})
 
 
 async def route(ctx: Context) -> Reply:
@@ -19,8 +21,10 @@ async def route(ctx: Context) -> Reply:
     asked = (ctx.raw.method, ctx.info.path)
     if asked == ('GET', RELEASE_PATH):
         return Reply(orjson.dumps(server.choice))
+    if asked == ('GET', BROKEN_PATH):
+        return await _broken(ctx)
     if asked not in {('PUT', RELEASE_PATH), ('POST', CHECK_PATH)}:
-        raise MethodNotAllowed if ctx.info.path in {RELEASE_PATH, CHECK_PATH} else UnknownPath(ctx.info.path)
+        raise MethodNotAllowed if ctx.info.path in _PATHS else UnknownPath(ctx.info.path)
     try:
         requested = parse(RequestedChoice, bodies.parse_object(await bodies.read_body(ctx), 'application/json')[0])
     except ValueError as e:
@@ -47,5 +51,24 @@ async def _check(ctx: Context, requested: RequestedChoice) -> Reply:
         )
     ]
     found.sort(key=lambda finding: finding.verdict != 'refused')
+    return _reply(found, {'from': server.choice, 'to': target})
+
+
+async def _broken(ctx: Context) -> Reply:
+    server = ctx.server
+    gates = server.gates
+    await server.cache.fresh()
+    kinds = [*server.catalog]
+    types = TypeChecking(server.catalog.find, server.schemas.node, gates)
+    found = [*expressions.of_files(server.authentication.configuration, server.authorization.entries, gates)]
+    for objects in server.manifests.objects.values() if server.manifests else ():
+        found += (one for obj in objects.values() for one in expressions.of_object(obj, types, gates))
+    found += [one async for one in expressions.of_stored(server.cache, kinds, types)]
+    if 'objects' in ctx.info.query:
+        found += [one async for one in expressions.of_custom_objects(server.cache, kinds, server.env.disk)]
+    return _reply(found, {})
+
+
+def _reply(found: list[check.ReleaseFinding], more: dict[str, object]) -> Reply:
     listed = [finding._asdict() for finding in found[:FINDINGS_MAX]]
-    return Reply(orjson.dumps({'from': server.choice, 'to': target, 'findings': listed, 'total': len(found)}))
+    return Reply(orjson.dumps({**more, 'findings': listed, 'total': len(found)}))

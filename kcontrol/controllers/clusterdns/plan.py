@@ -7,12 +7,13 @@ are no pods.
 from collections.abc import Iterable
 
 from kcore.contracts.clusterdns import ADDRESS_ANNOTATION, NAMESPACE, PORT, SERVICE
-from kcore.contracts.leniency import NOT_LENIENT
 from kcore.contracts.nat64 import in_family
 from kcore.ip import IPV4, Family
 from kcore.meta.objects import Obj, annotations_of, condition_is, deleting, name_of
 
 LABELS = {'k8s-app': 'kube-dns', 'kubernetes.io/cluster-service': 'true', 'kubernetes.io/name': 'CoreDNS'}
+NOT_LENIENT = {'kubeling.dev/lenient': 'false'}
+"""Nothing here reads this annotation. It is written until 0.11.0: the agents and the ingress of 0.9.0 read it."""
 PORTS = (('dns', 'UDP'), ('dns-tcp', 'TCP'))
 
 

@@ -6,21 +6,19 @@ from kclient.errors import AlreadyExists
 from kcontrol.controller import Ctx, Result, Watching, controller, own_key
 from kcontrol.controllers.clusterdns.plan import LABELS, service, subsets
 from kcore.contracts.addons import ADDON_MANAGER
-from kcore.contracts.clusterdns import NAMESPACE, SERVICE
+from kcore.contracts.clusterdns import NAMESPACE, SERVICE, SERVICE_KEY
 from kcore.contracts.simulation import is_simulated
 from kcore.ip import family_of
 from kcore.meta.gvk import ENDPOINTS, NODES, SERVICES
 from kcore.meta.objects import Obj, spec_of
 
-KEY = f'{NAMESPACE}/{SERVICE}'
-
 
 def dns_key(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    return (KEY,) if KEY in own_key(c, old, new) else ()
+    return (SERVICE_KEY,) if SERVICE_KEY in own_key(c, old, new) else ()
 
 
 def name_server(c: Ctx, old: Obj | None, new: Obj | None) -> Iterable[str]:
-    return () if is_simulated(new or old or {}) else (KEY,)
+    return () if is_simulated(new or old or {}) else (SERVICE_KEY,)
 
 
 @controller(

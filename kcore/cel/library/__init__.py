@@ -13,8 +13,9 @@ from functools import cache, lru_cache
 from itertools import product
 from typing import Any
 
-from kcore.cel.library import authorizer, conversions, extras, formats, lists, network, operators, strings, times, units
+from kcore.cel.library import authorizer, conversions, formats, lists, network, operators, strings, times, units
 from kcore.cel.library.table import Table
+from kcore.cel.library.withdrawn import STORED_FORMS, WITHDRAWN
 from kcore.cel.types import DYN, Type
 from kcore.cel.values import EvalError, NoOverload, UnreadableValue, type_name
 
@@ -38,7 +39,8 @@ LIBRARIES: Mapping[str, Table] = {
     'formats': formats.FORMATS_BY_NAME,
     'authorizer': authorizer.AUTHORIZER,
     'selectors': authorizer.SELECTORS,
-    'extras': extras.EXTRAS,
+    'withdrawn': WITHDRAWN,
+    'stored forms': STORED_FORMS,
 }
 
 

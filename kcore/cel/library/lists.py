@@ -20,13 +20,13 @@ def comparable(items: list[Any]) -> list[Any]:
     return items
 
 
-def extreme(pick: Callable[..., Any], items: list[Any]) -> Any:
+def _extreme(pick: Callable[..., Any], items: list[Any]) -> Any:
     if not items:
         raise EvalError(f'{pick.__name__} called on empty list')
     return pick(comparable(items))
 
 
-def total(items: list[Any]) -> Any:
+def _total(items: list[Any]) -> Any:
     types = set(map(type, items))
     if types <= {int}:
         return int64(sum(items))
@@ -51,11 +51,11 @@ def _set(items: list[Any]) -> set[Hashable]:
     return set(map(equality_key, items))
 
 
-def flatten(items: list[Any], depth: int = 1) -> list[Any]:
+def _flatten(items: list[Any], depth: int = 1) -> list[Any]:
     if depth < 0:
         raise EvalError('level must be non-negative')
     spend(ITEM_EFFORT * len(items))
-    return [x for item in items for x in (flatten(item, depth - 1) if depth and isinstance(item, list) else [item])]
+    return [x for item in items for x in (_flatten(item, depth - 1) if depth and isinstance(item, list) else [item])]
 
 
 def _slice(items: list[Any], start: int, end: int) -> list[Any]:
@@ -84,16 +84,16 @@ _SUMMABLE = ('int', 'uint', 'double', 'duration')
 _COMPARABLE = (*_SUMMABLE, 'bool', 'timestamp', 'string', 'bytes')
 LISTS: Table = {
     **{f'list<{t}>.isSorted() bool': _is_sorted for t in _COMPARABLE},
-    **{f'list<{t}>.sum() {t}': total for t in _SUMMABLE},
-    **{f'list<{t}>.{pick.__name__}() {t}': partial(extreme, pick) for pick in (min, max) for t in _COMPARABLE},
+    **{f'list<{t}>.sum() {t}': _total for t in _SUMMABLE},
+    **{f'list<{t}>.{pick.__name__}() {t}': partial(_extreme, pick) for pick in (min, max) for t in _COMPARABLE},
     'list<T>.indexOf(T) int': lambda items, wanted: _position(items, wanted, range(len(items))),
     'list<T>.lastIndexOf(T) int': lambda items, wanted: _position(items, wanted, reversed(range(len(items)))),
 }
 EXTENSIONS: Table = {
     'lists/range(int) list<int>': lambda count: list(range(count)),
     'list<T>.distinct() list<T>': _distinct,
-    'list<list<T>>.flatten() list<T>': flatten,
-    'list<dyn>.flatten(int) list<dyn>': flatten,
+    'list<list<T>>.flatten() list<T>': _flatten,
+    'list<dyn>.flatten(int) list<dyn>': _flatten,
     'list<T>.reverse() list<T>': lambda items: items[::-1],
     'list<T>.slice(int, int) list<T>': _slice,
     **{f'list<{t}>.sort() list<{t}>': lambda items: sorted(comparable(items)) for t in _COMPARABLE},

@@ -44,7 +44,7 @@ def has_key(key: Any, mapping: Mapping[Any, Any]) -> bool:
     return isinstance(key, str | int | float) and key in mapping
 
 
-def in_list(item: Any, items: list[Any]) -> bool:
+def _in_list(item: Any, items: list[Any]) -> bool:
     if type(item) is not str:
         return any(equal(item, other) for other in items)
     spend(len(items) * (len(item) // 4096))
@@ -63,8 +63,8 @@ def _unwrap(items: list[Any]) -> list[Any]:
     return [item.value for item in items if item.present]
 
 
-def _syntax(*_: Any) -> Any:
-    """A placeholder that gives the checker a signature for an operation that the evaluator does itself."""
+def only_typed(*_: Any) -> Any:
+    """A placeholder that gives the checker a signature that the evaluator never calls."""
     raise NoOverload
 
 
@@ -82,16 +82,16 @@ STANDARD: Table = {
     '!_(bool) bool': operator.not_,
     '_==_(T, T) bool': equal,
     '_!=_(T, T) bool': lambda a, b: not equal(a, b),
-    '@in(T, list<T>) bool': in_list,
+    '@in(T, list<T>) bool': _in_list,
     '@in(K, map<K,V>) bool': has_key,
     'size(bytes|list<T>|map<K,V>|string) int': len,
     'bytes|list<T>|map<K,V>|string.size() int': len,
     'type(T) type<T>': lambda value: TypeValue(type_name(type(value))),
     'dyn(T) dyn': lambda value: value,
-    '_?_:_(bool, T, T) T': _syntax,
-    '_[_](list<T>, int) T': _syntax,
-    '_[_](map<K,V>, K) V': _syntax,
-    '@not_strictly_false(bool) bool': _syntax,
+    '_?_:_(bool, T, T) T': only_typed,
+    '_[_](list<T>, int) T': only_typed,
+    '_[_](map<K,V>, K) V': only_typed,
+    '@not_strictly_false(bool) bool': only_typed,
 }
 OPTIONALS: Table = {
     'optional/of(T) optional_type<T>': OptionalValue,
@@ -103,14 +103,14 @@ OPTIONALS: Table = {
     'list<T>.last() optional_type<T>': lambda items: OptionalValue(items[-1]) if items else OPTIONAL_NONE,
     'optional_type<T>.hasValue() bool': lambda maybe: maybe.present,
     'optional_type<T>.value() T': _value,
-    'optional_type<T>.or(optional_type<T>) optional_type<T>': _syntax,
-    'optional_type<T>.orValue(T) T': _syntax,
-    '_[_](optional_type<list<T>>, int) optional_type<T>': _syntax,
-    '_[_](optional_type<map<K,V>>, K) optional_type<V>': _syntax,
-    '_[?_](list<T>|optional_type<list<T>>, int) optional_type<T>': _syntax,
-    '_[?_](map<K,V>|optional_type<map<K,V>>, K) optional_type<V>': _syntax,
+    'optional_type<T>.or(optional_type<T>) optional_type<T>': only_typed,
+    'optional_type<T>.orValue(T) T': only_typed,
+    '_[_](optional_type<list<T>>, int) optional_type<T>': only_typed,
+    '_[_](optional_type<map<K,V>>, K) optional_type<V>': only_typed,
+    '_[?_](list<T>|optional_type<list<T>>, int) optional_type<T>': only_typed,
+    '_[?_](map<K,V>|optional_type<map<K,V>>, K) optional_type<V>': only_typed,
 }
 TWO_VARIABLES: Table = {
-    'cel/@mapInsert(map<K,V>, K, V) map<K,V>': _syntax,
-    'cel/@mapInsert(map<K,V>, map<K,V>) map<K,V>': _syntax,
+    'cel/@mapInsert(map<K,V>, K, V) map<K,V>': only_typed,
+    'cel/@mapInsert(map<K,V>, map<K,V>) map<K,V>': only_typed,
 }

@@ -89,39 +89,34 @@ class Block:
     forwards: list[Forward] = field(default_factory=list)
     zones: list[str] = field(default_factory=list)
     hosts_scope: HostsScope | None = None
+    outside_hosts: list[str] = field(default_factory=list)
+    """The names that `hosts` lists outside its zones, and so never answers."""
     cluster_zones: tuple[str, ...] = ()
     """The zones in which the plugin `kubernetes` answers the cluster's names."""
-    keeps_question: bool = False
-    """Whether the records of a rewritten name always get the name of the question."""
+    directives: list[Line] = field(default_factory=list)
 
 
 def is_within(name: str, zones: Iterable[str]) -> bool:
     return any(not zone or f'.{name}'.endswith(f'.{zone}') for zone in zones)
 
 
-def parse(
-    files: Mapping[str, str], own: str = '', domain: str = CLUSTER_DOMAIN, *, is_lenient: bool = False
-) -> dict[str, Block]:
-    """The blocks by their zones. files: the keys of both ConfigMaps. own: the address of cluster DNS.
+def parse(files: Mapping[str, str], own: str = '', domain: str = CLUSTER_DOMAIN) -> dict[str, Block]:
+    """The blocks by their zones. Raises CorefileError.
 
-    is_lenient: see `kcore.contracts.leniency`. Raises CorefileError.
+    files: the keys of both ConfigMaps. own: the address of cluster DNS.
     """
-    reader = _Reader(files, own, domain, is_lenient=is_lenient)
+    reader = _Reader(files, own, domain)
     for name in sorted(files):
         if name == COREFILE or name.endswith('.server'):
             reader.read_blocks(_lines(name, files[name]))
     usual = Block(forwards=[Forward('', (MACHINE,))], zones=[''], cluster_zones=ALL)
-    root = reader.blocks.setdefault('', usual if is_lenient or COREFILE not in files else Block(zones=['']))
+    root = reader.blocks.setdefault('', usual if COREFILE not in files else Block(zones=['']))
     stock = root.forwards
     root.forwards = []  # a forward of the root zone would hide those after it
     for name in sorted(files):
         if name.endswith('.override'):
             reader.read_plugins(root, _lines(name, files[name]))
     root.forwards += stock
-    for block in reader.blocks.values() if is_lenient else ():
-        block.hosts_scope = None
-        block.cluster_zones = ALL
-        block.keeps_question = True
     return reader.blocks
 
 
@@ -170,8 +165,7 @@ def _address(line: Line, text: str) -> IPAddress:
 class _Reader:
     """Turns the directives of a Corefile into blocks of rules."""
 
-    def __init__(self, files: Mapping[str, str], own: str, domain: str, *, is_lenient: bool) -> None:
-        self._is_lenient = is_lenient
+    def __init__(self, files: Mapping[str, str], own: str, domain: str) -> None:
         self._domain = domain
         self._files = files
         self._own = own
@@ -195,6 +189,7 @@ class _Reader:
 
     def read_plugins(self, block: Block, lines: Iterable[Line]) -> None:
         for line in lines:
+            block.directives.append(line)
             match line.words:
                 case ['hosts', *words]:
                     self._hosts(block, line, words)
@@ -218,16 +213,16 @@ class _Reader:
         return (*zones, self._domain, CLUSTERSET_DOMAIN) if zones & domains else tuple(zones)
 
     def _hosts(self, block: Block, line: Line, words: list[str]) -> None:
-        if block.hosts_scope is not None and not self._is_lenient:
-            raise line.error('a block may have the plugin hosts only once')
-        zones = ALL if self._is_lenient else _zones(words[1:] or block.zones)
+        if block.hosts_scope is not None:
+            raise line.error('a block may have the plugin hosts only once; put all entries into one')
+        zones = _zones(words[1:] or block.zones)
         fallthrough: tuple[str, ...] = ()
         entries = []
         for one in line.inner:
             if one.words[0] == 'fallthrough':
                 fallthrough = _zones(one.words[1:]) or ALL
             elif one.words[0] not in _HOSTS_OPTIONS:
-                if fallthrough and not self._is_lenient:
+                if fallthrough:
                     raise one.error('the entries of hosts must come before fallthrough')
                 entries.append(one)
         block.hosts_scope = HostsScope(zones, fallthrough)
@@ -243,6 +238,7 @@ class _Reader:
         for entry in entries:
             address = _address(entry, entry.words[0])
             names = [_name(entry, word) for word in entry.words[1:]]
+            block.outside_hosts += (name for name in names if not is_within(name, zones))
             for name in (name for name in names if name and is_within(name, zones)):
                 block.hosts.setdefault(name, {})[str(address)] = None
                 if reverse:
@@ -274,8 +270,6 @@ class _Reader:
         goes_on = words[:1] == ['continue']
         if words[:1] in (['continue'], ['stop']):
             words = words[1:]
-        if self._is_lenient and 'answer' in words:
-            words = words[: words.index('answer')]
         if len(words) == 3:
             words = [words[0], 'exact', *words[1:]]
         match words:
@@ -283,21 +277,21 @@ class _Reader:
                 is_automatic, reverts = self._answers(line, clauses)
                 rename = self._rename(line, how, old, new)
                 if how == 'suffix' and is_automatic:  # it also covers the other names with that suffix
-                    return Rewrite(rename, goes_on, (Revert(by_suffix(_full(new), _full(old))), *reverts))
-                return Rewrite(rename, goes_on, reverts, is_automatic or how == 'exact')
+                    reverts = (Revert(by_suffix(_full(new), _full(old))), *reverts)
+                    is_automatic = False
+                return Rewrite(rename, goes_on, reverts, is_automatic or how == 'exact', (how, old, new))
         raise line.error('only `rewrite name [exact|prefix|suffix|substring|regex] FROM TO` is supported')
 
     def _rename(self, line: Line, how: str, old: str, new: str) -> Rename:
         # CoreDNS appends a dot even to a prefix or a substring, which therefore ends with a whole label.
-        full = str.lower if self._is_lenient else _full
         match how:
             case 'exact':
                 return {f'{_name(line, old)}.': f'{_name(line, new)}.'}.get
             case 'regex':
-                return self._by_expression(line, old, full(new))
+                return self._by_expression(line, old, _full(new))
             case 'suffix':
-                return by_suffix(_full(old), full(new))
-        return (by_prefix if how == 'prefix' else by_substring)(full(old), full(new))
+                return by_suffix(_full(old), _full(new))
+        return (by_prefix if how == 'prefix' else by_substring)(_full(old), _full(new))
 
     def _answers(self, line: Line, words: list[str]) -> tuple[bool, tuple[Revert, ...]]:
         """Read the `answer` clauses of a rule: whether one is `auto`, and the others."""

@@ -132,6 +132,4 @@ def _ends_at_hosts(block: Block, name: str, kind: str) -> bool:
 
 def _rewritten(block: Block, name: str) -> tuple[str, list[Revert]]:
     asked, reverts = rewritten(block.rewrites, f'{name}.')
-    if block.keeps_question and asked != f'{name}.':
-        reverts = [Revert({asked: f'{name}.'}.get, of_value=False)]
     return asked[:-1], reverts

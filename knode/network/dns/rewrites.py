@@ -55,6 +55,8 @@ class Rewrite:
     reverts: tuple[Revert, ...] = ()
     is_automatic: bool = False
     """Whether the new name, and the names below it, get the old name back in the answer."""
+    written: tuple[str, str, str] = ('', '', '')
+    """How the rule matches, such as `prefix`, and its FROM and TO."""
 
 
 def by_prefix(old: str, new: str) -> Rename:

@@ -53,7 +53,6 @@ class DnsSettings:
     def __init__(self, config: NodeConfig, client: Client, names: Names, nodes: Informer | None = None) -> None:
         """nodes: the agent's watch of real nodes, if it has one. Else only their addresses are watched and kept."""
         self._names = names
-        self._is_lenient = False
         self._own = config.cluster_dns
         self._domain = config.cluster_domain
         self._env = client.env
@@ -83,22 +82,14 @@ class DnsSettings:
     def is_node(self, address: str) -> bool:
         return bool(self._nodes.store.by_index(ADDRESS_INDEX, address))
 
-    def set_lenient(self, *, is_lenient: bool) -> None:
-        """Read the settings in the other way; see `kcore.contracts.leniency`."""
-        if is_lenient != self._is_lenient:
-            self._is_lenient = is_lenient
-            self._apply_saved()
-            self._tried = None
-            self._changed.set()
-
     def _parse(self, files: Obj) -> dict[str, Block]:
-        return parse(files, self._own, self._domain, is_lenient=self._is_lenient)
+        return parse(files, self._own, self._domain)
 
     def _apply_saved(self) -> None:
         try:
             self._names.blocks = self._parse(self._state['files'])
-        except CorefileError as e:  # it was saved under the other reading
-            log.info('saved settings of the name server were not applied', err=str(e))
+        except CorefileError as e:  # an earlier release accepted it; the built-in rules serve the cluster's names
+            log.warning('saved settings of the name server were not applied', err=str(e))
 
     def _restore(self) -> None:
         try:

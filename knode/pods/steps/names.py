@@ -48,8 +48,7 @@ class Names:
         of_machine = etc.parse(self._of_machine('resolv.conf'))
         inherited = of_machine
         if state.own_network:
-            instead = cluster_dns if self._host.is_lenient() else self._host.dns_relay
-            inherited = etc.without_local_servers(of_machine, instead)
+            inherited = etc.without_local_servers(of_machine, self._host.dns_relay)
         wanted = etc.resolver(state.pod, inherited, cluster_dns, self._host.cluster_domain)
         if spec.root is None and wanted == of_machine:
             return None, []

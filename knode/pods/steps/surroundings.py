@@ -15,7 +15,7 @@ async def surroundings(host: NodeServices, state: PodState, container: Container
     hostname = etc.hostname(state.pod, own_network=state.own_network, domain=host.cluster_domain)
     env = {'HOSTNAME': hostname or socket.gethostname()}
     # Stand-ins and host programs bind the pod's address, since they may have the machine's network.
-    if is_stand_in(container.image.id) or is_machine_program(container.spec['image']) or host.is_lenient():
+    if is_stand_in(container.image.id) or is_machine_program(container.spec['image']):
         env['POD_IP'] = state.address
         addresses = host.pod_ips(state.address)
         if len(addresses) > 1:

@@ -17,6 +17,7 @@ from kcore.features.choice import CHECK_PATH, RELEASE_PATH, ReleaseChoice, Reque
 from kcore.meta.gvk import NODES
 from kcore.meta.objects import Obj, condition_is, get_path, name_of
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.reports import broken
 from kubeling.cluster.settings.layout import Layout
 
 CHECK_S = 120.0
@@ -34,6 +35,7 @@ class Mover:
     def __init__(self, layout: Layout, urls: Sequence[str], env: Env) -> None:
         config = load(layout.kubeconfig, env)
         self._env = env
+        self._domain = layout.settings.cluster_domain
         self._clients = [Client(replace(config, servers=(url,)), env, user_agent='kctl') for url in urls]
 
     async def aclose(self) -> None:
@@ -54,6 +56,11 @@ class Mover:
         if more:
             print(f'{more} more are not shown.')
         return all(row[0] != 'refused' for row in rows)
+
+    async def name_broken(self) -> None:
+        """Print what is stored and does not work in the present release. That is no obstacle to an upgrade."""
+        for line in await broken.in_full(self._clients, self._domain):
+            print(line)
 
     async def move(self, requested: RequestedChoice, *, force: bool) -> None:
         """Fulfil the request, and wait for the API servers and the nodes. Raises ClusterError."""
@@ -95,7 +102,10 @@ async def run(
     async with contextlib.aclosing(Mover(layout, urls, env)) as mover:
         if not check:
             await mover.move(requested, force=force)
-        elif not await mover.check(requested):
+            return
+        refuses_nothing = await mover.check(requested)
+        await mover.name_broken()
+        if not refuses_nothing:
             raise ClusterError('the cluster uses what the new release refuses.')
 
 
@@ -109,6 +119,5 @@ async def _call(client: Client, method: str, path: str, requested: RequestedChoi
 
 
 def _row(finding: Obj) -> tuple[str, ...]:
-    """A row of the table. Names and messages come from users, so their control characters are replaced."""
     cells = (finding['verdict'], finding['subject'], ','.join(finding['clients']) or '-', finding['message'])
-    return tuple(''.join(char if char.isprintable() else '?' for char in cell) for cell in cells)
+    return tuple(map(broken.printable, cells))

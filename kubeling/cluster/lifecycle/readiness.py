@@ -140,7 +140,7 @@ async def up(layout: Layout, reports_fd: int, env: Env, progress: Progress) -> N
                 start(group, 'crashes', _report_crashes(layout, reports, env, progress)),
                 start(group, 'refusals', refusals.follow(reports)),
             ]
-            await _components(layout, reports, progress)
+            await _components(layout, reports, env, progress)
             async with _client(layout, env) as client:
                 await _objects(layout, client, env, progress)
                 await refusals.check(client)  # a manager reports that it is ready before it has its Lease
@@ -267,7 +267,7 @@ def _warn_if_untried(version: str) -> None:
         print(f"! Kubeling was never tested with upstream's programs of {release}, only of {tried}.", file=sys.stderr)
 
 
-async def _components(layout: Layout, reports: Reports, progress: Progress) -> None:
+async def _components(layout: Layout, reports: Reports, env: Env, progress: Progress) -> None:
     majority = layout.settings.stores // 2 + 1
     simulated = layout.settings.simulated_nodes
     managers = f'manager without {" and ".join(layout.settings.without)}' if layout.settings.without else ''
@@ -298,3 +298,13 @@ async def _components(layout: Layout, reports: Reports, progress: Progress) -> N
             await progress.wait(what, reports.until_ready(names, need), timeout_s=timeout_s)
         except (TimeoutError, ClusterError) as e:
             raise ClusterError(f'{reports.trouble(names)}; see {layout.data / "logs"}.') from e
+        if role in {'api', API_SERVER}:  # now, because a broken policy may keep the others from getting ready
+            await _name_broken(layout, env, progress)
+
+
+async def _name_broken(layout: Layout, env: Env, progress: Progress) -> None:
+    from kubeling.cluster.reports import broken  # noqa: PLC0415 — or each component would inherit it
+
+    async with _client(layout, env) as client:
+        for line in await broken.at_start(client, layout.settings.cluster_domain):
+            progress.say(line)

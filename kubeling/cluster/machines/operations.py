@@ -40,11 +40,13 @@ class MachineOperations:
         if requested:
             require_server(self.layout)
             asyncio.run(upgrade.move(self.layout, requested, self.env, check=check, force=force))
-        elif check:
+            return
+        if check:
             asyncio.run(upgrade.check(self.layout, self.env))
             asyncio.run(upgrade.preview(self.layout, self.env))
         else:
             upgrade.upgrade(self.layout, self.env, force=force)
+        asyncio.run(upgrade.name_broken(self.layout, self.env))
 
     def personal_kubeconfig(self, user: str) -> bytes:
         require_server(self.layout)

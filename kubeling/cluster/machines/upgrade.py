@@ -79,6 +79,14 @@ async def preview(layout: MachineLayout, env: Env) -> None:
                 say(f'Kubernetes {DEFAULT.release} cannot be checked: {e}')
 
 
+async def name_broken(layout: MachineLayout, env: Env) -> None:
+    """On a server: print the expressions and settings that do not work as they are stored."""
+    urls = _answering(await overview.servers(layout, env)) if layout.is_server else []
+    if urls:
+        async with contextlib.aclosing(kubernetes_upgrade.Mover(layout, urls, env)) as mover:
+            await mover.name_broken()
+
+
 def _answering(found: overview.Overview) -> list[str]:
     return [found.roster.url(found.roster.servers[name]) for name in sorted(found.apis)]
 

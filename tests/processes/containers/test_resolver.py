@@ -79,12 +79,8 @@ def test_only_the_policies_of_cluster_dns_resolve_a_service(tmp_path, port_bases
                 printed = cluster.up('--stores', '1', '--nodes', '1', '--pod-network', network).stderr
                 assert (TRACED_ROW_START in printed) == bool(sandbox)
                 found = {name: _lookups(cluster, name, spec) for name, spec in POLICIES.items()}
-                cluster.kctl('-n', 'kube-system', 'annotate', 'service/kube-dns', 'kubeling.dev/lenient-')
-                cluster.kctl('caught-up')
-                in_older_cluster = _lookups(cluster, 'older', POLICIES['default'])
             finally:
                 resolver.kill()
                 cluster.down()
     on_node = BOTH if network == 'private' else ONLY_MACHINE  # on the machine, an ordinary user lacks port 53
     assert found == {'default': ONLY_MACHINE, 'host': ONLY_MACHINE, 'host-first': on_node, 'first': BOTH}
-    assert in_older_cluster == BOTH

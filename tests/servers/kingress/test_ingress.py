@@ -7,7 +7,6 @@ from collections import Counter
 
 import pytest
 
-from kcore.contracts import leniency
 from kcore.contracts.balancer import INGRESS_CLIENT, entries_of
 from kcore.contracts.ingress import INGRESSCLASSES, INGRESSES
 from kcore.contracts.machines import ROLE_LABEL
@@ -176,13 +175,9 @@ def test_a_path_that_ingress_nginx_refuses_closes_only_an_ingress_that_is_writte
     assert fetch('/a:b').outcome == 'a'
 
 
-def test_an_older_cluster_serves_a_path_that_ingress_nginx_refuses_with_a_warning(lab: Lab):
-    lab.service(leniency.SERVICE_KEY)
+def test_such_a_path_is_closed_also_where_kube_dns_lacks_the_annotation_of_a_new_cluster(lab: Lab):
+    lab.service('kube-system/kube-dns')
     lab.ingress('/v2(/|$)(.*) a', nginx={'use-regex': 'true'})
-    assert fetch('/v2/x').outcome == 'a'
-    assert lab.warned('RefusedByNginx', '/v2(/|$)(.*) with pathType Prefix')
-    lab.put(SERVICES, leniency.SERVICE_KEY, {'ports': [{'port': 53}]}, annotations=leniency.NOT_LENIENT)
-    lab.settle()
     assert fetch('/v2/x').outcome == 503
 
 

@@ -337,3 +337,18 @@ def test_the_newest_class_backs_an_extended_resource():
         one['metadata']['creationTimestamp'] = f'{year}-01-01T00:00:00Z'
     found = classes_by_resource(classes)
     assert (found['x.io/gpu'], found['deviceclass.resource.kubernetes.io/a']) == ('b', 'a')
+
+
+@pytest.mark.parametrize(
+    ('expression', 'release', 'is_allocated'),
+    [
+        ('dyn([1]).contains(dyn(1))', '1.37', False),
+        ('math.abs(-1) == 1', '1.37', False),
+        ('lists.range(710).sort() != []', '1.37', False),
+        ('[1].includes(1)', '1.36', False),
+        ('[1].includes(1)', '1.37', True),
+    ],
+)
+def test_a_selector_is_evaluated_as_the_clusters_release_does(expression, release, is_allocated):
+    found = names([device_slice(gpus(1))], claim('c', device_request(expression)), release=release)
+    assert (found == 'g0') if is_allocated else ('CEL runtime error' in found)

@@ -13,6 +13,7 @@ from kapi.loops import manifests
 from kapi.registry.catalog import Catalog
 from kapi.server.schemas import Schemas
 from kcore.bad_setting import BadSetting
+from kcore.features.choice import BROKEN_PATH
 from kcore.features.gates import gates_of
 from kcore.meta.objects import Obj
 from tests.support.damage import unreadable
@@ -45,6 +46,14 @@ def configured(root: Path, **documents: list[Obj]) -> Path:
         orjson.dumps({'apiVersion': 'apiserver.config.k8s.io/v1', 'kind': 'AdmissionConfiguration', 'plugins': plugins})
     )
     return file
+
+
+async def test_a_files_policy_with_a_call_that_kubernetes_lacks_is_named(serve: Any, tmp_path: Path) -> None:
+    file = configured(tmp_path, ValidatingAdmissionPolicy=[policy('object.spec.validationActions.contains("Deny")')])
+    async with serve(admission_control_config_file=file) as world:
+        [found] = (await (await world.user('admin', 'system:masters')).get(BROKEN_PATH)).json['findings']
+    assert found['subject'] == f'{VALIDATING} {NAME}'
+    assert found['message'].startswith('spec.validations[0].expression: Kubernetes fails on this use of contains()')
 
 
 async def test_files_guard_the_policies_of_the_api_and_are_reloaded_while_they_are_valid(

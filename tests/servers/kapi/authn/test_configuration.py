@@ -7,6 +7,7 @@ from structlog.testing import capture_logs
 
 from kcore import tasks
 from kcore.bad_setting import BadSetting
+from kcore.features.choice import BROKEN_PATH
 from tests.lab.waiting import until
 from tests.support.kapi.logins import Provider, bearer, reviewed, service, who
 
@@ -69,6 +70,18 @@ async def test_expressions_map_and_validate_the_claims(serve, authority, provide
         }
         for why, claims in refusals.items():
             assert why in (await reviewed(admin, provider.token(**claims)))['error']
+
+
+async def test_a_rule_with_a_call_that_kubernetes_lacks_refuses_the_token_and_is_named(
+    serve, authority, provider, write
+):
+    item = rules(authority, provider.url) | {'claimValidationRules': [{'expression': '!claims.groups.contains("x")'}]}
+    async with serve(authentication_config=write(item)) as world:
+        admin = await world.user('admin', 'system:masters')
+        assert 'no such overload' in (await reviewed(admin, provider.token(groups=['x'])))['error']
+        [found] = (await admin.get(BROKEN_PATH)).json['findings']
+    assert found['subject'] == '--authentication-config'
+    assert found['message'].startswith('jwt[0].claimValidationRules[0].expression: contains() fails on a list')
 
 
 async def test_each_issuer_has_its_own_keys_and_its_exact_name(serve, authority, provider, write):

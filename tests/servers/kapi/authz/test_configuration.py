@@ -12,6 +12,7 @@ from structlog.testing import capture_logs
 from kapi import configfile
 from kapi.authz.configuration import parse
 from kcore import tasks
+from kcore.features.choice import BROKEN_PATH
 from kcore.features.gates import gates_of
 from tests.lab.waiting import until
 from tests.support.wire import server
@@ -98,6 +99,24 @@ async def test_a_webhook_is_asked_only_if_its_conditions_hold(serve, hook):
         paths = ['/version', PODS, *(f'{PODS}?labelSelector=app%3D{app}' for app in ('db', 'web', 'web'))]
         assert [(await eve.get(path)).status for path in paths] == [200, 500, 403, 200, 200]
     assert len(hook.asked) == 2
+
+
+@pytest.mark.parametrize(
+    ('condition', 'code', 'findings'),
+    [('dyn(request.groups).contains("guests")', 500, 1), ('request.extra["tier"] == []', 200, 0)],
+)
+async def test_no_opinion_covers_a_failed_condition_unless_an_earlier_release_evaluated_it(
+    serve, hook, condition, code, findings
+):
+    webhook = entry(hook.kubeconfig, condition, failurePolicy='NoOpinion')
+    async with serve(authorization_config=hook.configure(webhook, RBAC)) as world:
+        reply = await (await world.user('eve', 'guests')).get('/version')
+        assert reply.status == code
+        assert reply.text.count('write `x in y`') == findings
+        found = (await (await world.user('admin', 'system:masters')).get(BROKEN_PATH)).json['findings']
+    place = '--authorization-config', 'authorizers[0].webhook.matchConditions[0].expression'
+    assert [(one['subject'], one['message'].partition(': ')[0]) for one in found] == [place] * findings
+    assert hook.asked == []
 
 
 async def test_a_changed_file_is_reloaded_and_a_bad_one_leaves_the_old_rules(serve, hook, monkeypatch):

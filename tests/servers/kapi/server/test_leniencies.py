@@ -14,20 +14,11 @@ from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES
 from kubeling.gaps import TEST_CLUSTERS, GapPolicy, GapReport
 from kubeling.testing import Cluster
-from tests.support.kapi.admission.pods import CORE
-from tests.support.kapi.admission.webhooks import GROUP, RULE, binding, configuration, install
+from tests.support.kapi.admission.webhooks import GROUP, RULE
 from tests.support.kapi.crd.fixtures import Custom, acting, definition
-from tests.support.kapi.crd.schemas import INT, RULES, fields
-from tests.support.older_cluster import create_as_0_8_0
+from tests.support.kapi.crd.schemas import INT, fields
 
 SERVICE = {'selector': {'app': 'web'}, 'ports': [{'port': 80}]}
-LONG_SORT = 'lists.range(object.metadata.name == "odd" ? 710 : 700).sort() != []'
-CONTAINS = 'dyn(["a"]).contains("a")'
-
-
-@pytest.fixture
-def older(monkeypatch):
-    create_as_0_8_0(monkeypatch)
 
 
 @pytest.fixture
@@ -71,72 +62,20 @@ async def test_our_own_informers_and_controllers_work_in_the_oldest_release_and_
     assert 'api-requests' not in TEST_CLUSTERS.report.cases
 
 
-def _if_odd(expression):
-    return f'object.metadata.name != "odd" || {expression}'
-
-
 def _mutation(expression):
     operations = f'[JSONPatch{{op: "add", path: "/data", value: {{"a": string({expression})}}}}]'
     return {'mutations': [{'patchType': 'JSONPatch', 'jsonPatch': {'expression': operations}}]}
 
 
-@pytest.mark.parametrize(
-    ('phase', 'spec'),
-    [
-        ('validating', {'validations': [{'expression': _if_odd(CONTAINS)}]}),
-        ('validating', {'validations': [{'expression': LONG_SORT}]}),
-        (
-            'validating',
-            {
-                'validations': [{'expression': 'true'}],
-                'matchConditions': [{'name': 'c', 'expression': _if_odd(CONTAINS)}],
-            },
-        ),
-        ('mutating', _mutation(_if_odd(CONTAINS)) | {'reinvocationPolicy': 'Never'}),
-    ],
-)
-async def test_a_policys_call_on_which_kubernetes_fails_is_a_gap_once_it_runs(older, run, phase, spec):
-    body = {
-        'metadata': {'name': 'p'},
-        'spec': {'matchConstraints': {'resourceRules': [RULE | {'operations': ['CREATE']}]}, **spec},
-    }
-    bound = binding('Deny') if phase == 'validating' else {'metadata': {'name': 'b'}, 'spec': {'policyName': 'p'}}
-    async with run(kubernetes_version='1.36') as one:
-        assert (await one.api.post(f'{GROUP}/{phase}admissionpolicies', body)).status == 201
-        assert (await one.api.post(f'{GROUP}/{phase}admissionpolicybindings', bound)).status == 201
-        await _only_the_odd_map_is_a_gap(one)
-
-
-async def test_such_a_call_in_a_webhooks_condition_is_a_gap(older, run, authority):
-    never = {'name': 'c', 'expression': f'!({_if_odd(CONTAINS)})'}
-    async with run() as one:
-        await install(one.api, 'validating', configuration(authority, 1, matchConditions=[never]))
-        await _only_the_odd_map_is_a_gap(one)
-
-
-async def _only_the_odd_map_is_a_gap(one):
-    for name, gaps in (('plain', {}), ('odd', {LenientCase.CEL_CALL: 'ConfigMap default/odd'})):
-        made = await one.api.post(f'{CORE}/configmaps', {'metadata': {'name': name}})
-        assert made.status == 201, made.text
-        assert one.gaps() == gaps
-
-
-@pytest.mark.parametrize(
-    ('odd', 'case'),
-    [
-        (INT | {'maximum': 2**63 - 1}, LenientCase.OVERFLOWING_MAXIMUM),
-        (INT | {RULES: [{'rule': CONTAINS}]}, LenientCase.CEL_CALL),
-    ],
-)
-async def test_a_field_that_kubernetes_cannot_check_is_a_gap_once_it_has_a_value(older, run, odd, case):
+async def test_a_field_that_kubernetes_cannot_check_is_a_gap_once_it_has_a_value(run):
     async with run(kubernetes_version='1.34') as one:
         custom = Custom(one.api)
-        items = fields(odd=odd, plain=INT | {'maximum': 2**63 - 1024})
+        items = fields(odd=INT | {'maximum': 2**63 - 1}, plain=INT | {'maximum': 2**63 - 1024})
         await custom.declare(definition({'type': 'array', 'maxItems': 9, 'items': items}))
         assert (await custom.create([{'plain': 1}], 'plain')).status == 201
         assert one.gaps() == {}
         assert (await custom.create([{'odd': 1}], 'odd')).status == 201
-        assert one.gaps() == {case: 'CronTab default/odd'}
+        assert one.gaps() == {LenientCase.OVERFLOWING_MAXIMUM: 'CronTab default/odd'}
 
 
 async def test_an_apply_that_scales_a_custom_resource_is_a_gap(run):

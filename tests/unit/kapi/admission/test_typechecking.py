@@ -5,9 +5,10 @@ import pytest
 from kapi.admission.typechecking import TypeChecking
 from kapi.kinds.apps import deployment
 from kapi.server.schemas import Schemas
+from kcore.features.gates import DEFAULT
 from tests.support.kapi.admission.policies import policy
 
-CHECKING = TypeChecking(lambda *_: deployment.KIND, Schemas().node)
+CHECKING = TypeChecking(lambda *_: deployment.KIND, Schemas().node, DEFAULT)
 
 GOOD = [
     'object.spec.replicas > 1', "object.metadata.labels['a'] == 'b'",

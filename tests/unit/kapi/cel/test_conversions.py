@@ -4,13 +4,14 @@ import pytest
 
 from kcore.cel.engine import Budget
 from kcore.cel.values import EvalError
+from kcore.features.gates import DEFAULT
 
 AT = "timestamp('2021-07-04T21:47:25Z')"
 NIGHT = "timestamp('2021-07-04T00:40:00Z')"
 
 
 def value(expression: str, **variables: object) -> object:
-    return Budget().evaluate(expression, variables)
+    return Budget(DEFAULT).evaluate(expression, variables)
 
 
 @pytest.mark.parametrize(

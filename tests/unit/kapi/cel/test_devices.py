@@ -43,7 +43,7 @@ NESTED = 'device.attributes.all(a, device.attributes[a].all(b, device.attributes
 )
 def test_an_accepted_selector_gives_its_result(expression, result):
     assert selector_problem(expression, gates_of('1.36')) is None
-    assert evaluate(expression, 'gpu.io', DEVICE)[0] == result
+    assert evaluate(expression, 'gpu.io', DEVICE, gates_of('1.36'))[0] == result
 
 
 @pytest.mark.parametrize(

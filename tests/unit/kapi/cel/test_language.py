@@ -14,7 +14,7 @@ from kcore.cel.prices import PRICES
 from kcore.cel.releases import STORED, for_new_expressions, libraries_of_release
 from kcore.cel.types import DYN
 from kcore.cel.values import EvalError, type_name
-from kcore.features.gates import gates_of
+from kcore.features.gates import DEFAULT, gates_of
 
 NEW = for_new_expressions(gates_of('1.33'))
 NAMES = {'o': {'a': {'b': 1}, 'list': [3, 4]}}
@@ -57,15 +57,15 @@ url('/a b').getEscapedPath() == '/a%20b' && url('/?a=1&a=2&b').getQuery() == {'a
 format.dns1123Label().validate('a-').hasValue() && !format.dns1123LabelPrefix().validate('a-').hasValue()
 format.named('uuid').value().validate('x').value() == ['does not match the UUID format']
 !format.named('nope').hasValue() && format.named('qualifiedName') == optional.of(format.qualifiedName())
-math.greatest(1, 2) == 2 && math.bitNot(0) == -1 && math.round(-0.5) == -1.0 && base64.decode('YQ') == b'a'
-[[2], [1, 2]].flatten().distinct().sort().reverse().slice(0, 1) == [2] && lists.range(2).contains(1)
+[1].flatten() == [1] && quantity('-1').sign() == -1 && max([1, 2]) == 2
+[[2], [1, 2]].flatten().distinct().sort().reverse().slice(0, 1) == [2] && 1 in lists.range(2)
 """.strip().splitlines()
 
 
 @pytest.mark.parametrize('source', TRUE)
 def test_an_expression_type_checks_and_evaluates_to_true(source):
     assert check(source, {'o': DYN}, STORED).type.name == 'bool'
-    assert Budget().evaluate(source, NAMES) is True
+    assert Budget(DEFAULT).evaluate(source, NAMES) is True
 
 
 @pytest.mark.parametrize(('source', 'why'), [
@@ -77,7 +77,7 @@ def test_an_expression_type_checks_and_evaluates_to_true(source):
 ])  # fmt: skip
 def test_an_expression_fails_at_run_time_with_the_expected_error(source, why):
     with pytest.raises(EvalError, match=why):
-        Budget().evaluate(source, NAMES)
+        Budget(DEFAULT).evaluate(source, NAMES)
 
 
 @pytest.mark.parametrize(('source', 'why'), [
@@ -130,7 +130,7 @@ def test_a_library_is_accepted_one_release_after_its_introduction(source, refusi
 ])  # fmt: skip
 def test_list_extensions_are_typed_and_evaluated(source):
     assert check(source, {}, libraries_of_release(gates_of('1.37'))).type.name == 'bool'
-    assert Budget().evaluate(source, {}) is True
+    assert Budget(DEFAULT).evaluate(source, {}) is True
 
 
 def test_only_lists_with_ordered_keys_are_sorted():
@@ -138,7 +138,7 @@ def test_only_lists_with_ordered_keys_are_sorted():
         with pytest.raises(CompileError, match='no matching overload'):
             check(source, {}, for_new_expressions(gates_of('1.37')))
     with pytest.raises(EvalError):
-        Budget().evaluate("dyn({'a': 1}).sortBy(k, k)", {})
+        Budget(DEFAULT).evaluate("dyn({'a': 1}).sortBy(k, k)", {})
 
 
 @pytest.mark.parametrize(('source', 'found'), [
@@ -178,11 +178,11 @@ def test_random_text_compiles_or_is_refused():
 )
 def test_an_expensive_expression_is_stopped(source):
     with pytest.raises(OverBudget, match=r'actual cost limit exceeded \(1000000\)'):
-        Budget().evaluate(source, {})
+        Budget(DEFAULT).evaluate(source, {})
 
 
 def test_no_cel_function_leaks_a_python_exception():
-    samples = Budget().evaluate(
+    samples = Budget(DEFAULT).evaluate(
         """[0, -1, 9223372036854775807, 1u, 1e308, 0.0 / 0.0, true, null, '', '%s%f(', '25:00', b'\\xff', [],
         [1e308, 1e308], {'a': 1}, duration('1s'), timestamp('9999-12-31T23:59:59Z'), optional.none(), quantity('9E'),
         ip('::1'), cidr('1.0.0.0/8'), format.uri(), format.datetime(), format.byte(), 'é', [[1], 'a']]""",

@@ -9,7 +9,7 @@ from kapi.crd.conversion import Renaming
 from kapi.crd.definition import build
 from kapi.schemas.props import INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE_UNKNOWN
 from kapi.storage.codec import clone
-from kcore.features.gates import DEFAULT, LENIENT, gates_of
+from kcore.features.gates import DEFAULT, gates_of
 from kcore.meta.objects import Obj
 from tests.support.kapi.crd.fixtures import definition
 from tests.support.kapi.crd.schemas import INT, RULES, STR, fields
@@ -123,9 +123,8 @@ def errors_of_stored(form: str, value: str, rule: str, gates: Any) -> str:
         ('byte', 'Y Q=='),
     ],
 )
-def test_a_rule_fails_on_a_string_that_it_cannot_parse_unless_the_cluster_is_older(form, value, rule):
+def test_a_rule_fails_on_a_string_that_it_cannot_parse(form, value, rule):
     assert f'Invalid {form}' in errors_of_stored(form, value, rule, DEFAULT)
-    assert errors_of_stored(form, value, rule, LENIENT) == ''
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from kapi.release import record
 from kapi.storage.urls import open_storage
 from kcore.bad_setting import BadSetting
 from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, request_file
-from kcore.features.gates import DEFAULT
+from kcore.features.gates import DEFAULT, gates_of
 from kcore.statefile import write_state
 from tests.support.kapi.server.settings import settings
 
@@ -79,9 +79,9 @@ async def test_a_kind_with_objects_is_not_turned_off(start, storage):
     assert (await start(runtime_config='batch/v1/jobs=false')).runtime_config == ('batch/v1/jobs=false',)
 
 
-async def test_a_cluster_of_0_8_0_keeps_its_leniencies_when_it_moves(start, storage):
+async def test_a_cluster_of_0_8_0_keeps_the_field_that_its_peers_read_and_has_the_gates_of_a_new_one(start, storage):
     await storage.create(record.KEY, b'{"release":"1.35","feature_gates":[],"runtime_config":[],"is_inherited":false}')
     moved = await start(kubernetes_version='1.36')
     assert not moved.is_exact
-    assert moved.gates.has_lenient_cel
+    assert moved.gates == gates_of('1.36')
     assert await start() == moved

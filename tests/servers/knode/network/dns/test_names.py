@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from kapi import addons
-from kcontrol.controllers.clusterdns.plan import service as dns_service
-from kcore.contracts.leniency import is_lenient
 from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, Resource
+from kcore.statefile import write_state
 from kcore.tasks import stop
 from knode.network.dns.corefile import EXPRESSIONS_MAX, MACHINE, RULES_MAX, CorefileError, parse
 from knode.network.dns.names import Names
-from knode.network.dns.settings import DnsSettings
+from knode.network.dns.pitfalls import pitfalls
+from knode.network.dns.settings import FILE, VERSION, DnsSettings
 from knode.network.dns.zone import Zone, ZoneSources
 from knode.node.config import NodeConfig
 from tests.support.plane import run_virtually
@@ -62,13 +62,13 @@ FILES = {
 }
 
 
-def names_of(files: dict[str, str], *, is_lenient: bool = False) -> Names:
+def names_of(files: dict[str, str]) -> Names:
     def service(key: str) -> dict | None:
         return {'metadata': {'name': key[3:], 'namespace': 'ns'}, 'spec': SERVICES[key]} if key in SERVICES else None
 
     sources = ZoneSources(service, lambda ip: (), lambda key: (), lambda ip: (), lambda name: True)
     names = Names(Zone(sources, 'cluster.local', OWN), HOST)
-    names.blocks = parse(files, OWN, is_lenient=is_lenient)
+    names.blocks = parse(files, OWN)
     return names
 
 
@@ -127,65 +127,114 @@ def shop(plugin: str) -> dict[str, str]:
 
 
 @pytest.mark.parametrize(
-    ('files', 'question', 'as_in_coredns', 'lenient'),
+    ('files', 'question', 'as_in_coredns'),
     [
-        (hosts(), 'one.test', '10.1.1.1', '10.1.1.1'),
-        (hosts(), WEB_NAME, 'SERVFAIL', WEB),
-        (hosts(), 'example.com', 'SERVFAIL', f'example.com at {MACHINE}'),
-        (hosts(), '1.2.0.192.in-addr.arpa PTR', *[f'1.2.0.192.in-addr.arpa at {MACHINE}'] * 2),
-        (hosts(last='fallthrough'), WEB_NAME, WEB, WEB),
-        (hosts(last='fallthrough cluster.local'), WEB_NAME, WEB, WEB),
-        (hosts(last='fallthrough test'), WEB_NAME, 'SERVFAIL', WEB),
-        (hosts('NodeHosts test'), WEB_NAME, WEB, WEB),
-        (hosts('NodeHosts lan'), 'one.test', f'one.test at {MACHINE}', '10.1.1.1'),
-        (shop('errors'), 'shop.test', f'{WEB_NAME} at', WEB),
-        (shop('kubernetes cluster.local'), 'shop.test', WEB, WEB),
-        (shop('kubernetes in-addr.arpa'), 'shop.test', f'{WEB_NAME} at', WEB),
-        ({'Corefile': f'. {{\n forward . {MACHINE}\n}}'}, WEB_NAME, f'{WEB_NAME} at {MACHINE}', WEB),
-        ({'Corefile': 'test {\n errors\n}'}, WEB_NAME, f'{WEB_NAME} at', WEB),
-        (override(REGEX), 'web.test', f'{WEB} as {WEB_NAME}', WEB),
-        (override(f'{REGEX} answer auto'), 'web.test', WEB, WEB),
-        (override(rf'{REGEX} answer name (.*)\.ns\. {{1}}.test'), 'web.test', WEB, WEB),
-        (override(rf'{REGEX} answer name (.*)\.ns\. {{1}}.lan'), 'web.test', f'{WEB} as web.lan', WEB),
-        (override(rf'{REGEX} answer value (.*)\.ns\. {{1}}.test'), 'web.test', f'{WEB} as {WEB_NAME}', WEB),
-        (override(f'{REGEX} answer auto'), 'web.test SRV', '0 100 80 web.test.', f'0 100 80 {WEB_NAME}.'),
-        (override('rewrite name suffix test ns.svc.cluster.local'), 'web.test', f'{WEB} as {WEB_NAME}', WEB),
-        (override('rewrite name suffix test ns.svc.cluster.local answer auto'), 'web.test', WEB, WEB),
-        (override('rewrite name prefix old- w'), 'old-eb.ns.svc.cluster.local', 'NXDOMAIN', WEB),
-        (override('rewrite name substring old w'), 'oldeb.ns.svc.cluster.local', 'NXDOMAIN', WEB),
-        (override(f'rewrite continue name a.test web.test\n{REGEX} answer auto'), 'a.test', WEB, WEB),
-        (override(f'rewrite continue name a.test web.test\n{REGEX}'), 'a.test', f'{WEB} as {WEB_NAME}', WEB),
+        (hosts(), 'one.test', '10.1.1.1'),
+        (hosts(), WEB_NAME, 'SERVFAIL'),
+        (hosts(), 'example.com', 'SERVFAIL'),
+        (hosts(), '1.2.0.192.in-addr.arpa PTR', f'1.2.0.192.in-addr.arpa at {MACHINE}'),
+        (hosts(last='fallthrough'), WEB_NAME, WEB),
+        (hosts(last='fallthrough cluster.local'), WEB_NAME, WEB),
+        (hosts(last='fallthrough test'), WEB_NAME, 'SERVFAIL'),
+        (hosts('NodeHosts test'), WEB_NAME, WEB),
+        (hosts('NodeHosts lan'), 'one.test', f'one.test at {MACHINE}'),
+        (shop('errors'), 'shop.test', f'{WEB_NAME} at'),
+        (shop('kubernetes cluster.local'), 'shop.test', WEB),
+        (shop('kubernetes in-addr.arpa'), 'shop.test', f'{WEB_NAME} at'),
+        ({'Corefile': f'. {{\n forward . {MACHINE}\n}}'}, WEB_NAME, f'{WEB_NAME} at {MACHINE}'),
+        ({'Corefile': 'test {\n errors\n}'}, WEB_NAME, f'{WEB_NAME} at'),
+        (override(REGEX), 'web.test', f'{WEB} as {WEB_NAME}'),
+        (override(f'{REGEX} answer auto'), 'web.test', WEB),
+        (override(rf'{REGEX} answer name (.*)\.ns\. {{1}}.test'), 'web.test', WEB),
+        (override(rf'{REGEX} answer name (.*)\.ns\. {{1}}.lan'), 'web.test', f'{WEB} as web.lan'),
+        (override(rf'{REGEX} answer value (.*)\.ns\. {{1}}.test'), 'web.test', f'{WEB} as {WEB_NAME}'),
+        (override(f'{REGEX} answer auto'), 'web.test SRV', '0 100 80 web.test.'),
+        (override('rewrite name suffix test ns.svc.cluster.local'), 'web.test', f'{WEB} as {WEB_NAME}'),
+        (override('rewrite name suffix test ns.svc.cluster.local answer auto'), 'web.test', WEB),
+        (override('rewrite name prefix old- w'), 'old-eb.ns.svc.cluster.local', 'NXDOMAIN'),
+        (override('rewrite name substring old w'), 'oldeb.ns.svc.cluster.local', 'NXDOMAIN'),
+        (override(f'rewrite continue name a.test web.test\n{REGEX} answer auto'), 'a.test', WEB),
+        (override(f'rewrite continue name a.test web.test\n{REGEX}'), 'a.test', f'{WEB} as {WEB_NAME}'),
     ],
 )
-def test_only_an_older_cluster_resolves_more_than_coredns(files, question, as_in_coredns, lenient):
+def test_a_name_is_answered_as_in_coredns(files, question, as_in_coredns):
     assert outcome(names_of(files), question) == as_in_coredns
-    assert outcome(names_of(files, is_lenient=True), question) == lenient
+    is_lost = question == WEB_NAME and as_in_coredns != WEB
+    assert any("the cluster's" in text for text in pitfalls(parse(files))) or not is_lost
 
 
-def test_a_cluster_is_lenient_if_its_service_was_made_without_the_annotation():
-    new = dns_service(OWN)
-    older = new | {'metadata': {'name': 'kube-dns'}}
-    replaced = older | {'spec': {'selector': {'k8s-app': 'kube-dns'}}}
-    assert [is_lenient(service) for service in (older, new, replaced, None)] == [True, False, False, False]
+NO_CLUSTER = "does not answer the cluster's names; add `kubernetes cluster.local` to it"
+NO_FALLTHROUGH = 'a.override, line 1: hosts fails the names that it lacks%s; write `fallthrough` after its entries'
+OTHER_NAME = 'a.override, line 1: the answer has the rewritten name, so glibc ignores it; add `answer auto`'
+LABEL = 'ends with a whole label; end both names with a dot, or use `regex` for a part of a label'
 
 
-def test_an_older_cluster_keeps_a_corefile_that_coredns_refuses_also_without_the_api(tmp_path):
+@pytest.mark.parametrize(
+    ('files', 'expected'),
+    [
+        ({}, []),
+        ({'Corefile': STOCK}, []),
+        (hosts(), [NO_FALLTHROUGH % ", also the cluster's own"]),
+        (hosts(last='fallthrough cluster.local'), [NO_FALLTHROUGH % '']),
+        (hosts('NodeHosts test'), [NO_FALLTHROUGH % '']),
+        (hosts(last='fallthrough'), []),
+        ({'a.server': 'test {\n hosts {\n 10.1.1.1 one.test\n}\n}'}, []),
+        (
+            hosts('NodeHosts lan', 'fallthrough'),
+            ['a.override, line 1: hosts ignores one.test, which is outside its zones; add the zone'],
+        ),
+        (shop('errors'), [f'a.server: the block of test. {NO_CLUSTER}']),
+        (shop('kubernetes cluster.local'), []),
+        (
+            {'a.server': 'ns.svc.cluster.local a {\n errors\n}'},
+            [f'a.server: the block of ns.svc.cluster.local. a. {NO_CLUSTER}'],
+        ),
+        ({'a.server': 'ns.svc.cluster.local {\n kubernetes\n}'}, []),
+        ({'a.server': 'local {\n forward . 10.1.1.1\n}'}, [f'a.server: the block of local. {NO_CLUSTER}']),
+        ({'Corefile': f'. {{\n forward . {MACHINE}\n}}\ncluster.local {{\n kubernetes\n}}'}, []),
+        (
+            {'Corefile': 'test {\n errors\n}'},
+            [
+                f'Corefile: no block of the zone . forwards other names; add `forward . {MACHINE}` to one',
+                f'Corefile: the block of . {NO_CLUSTER}',
+            ],
+        ),
+        (override(REGEX), [OTHER_NAME]),
+        (override(rf'{REGEX} answer value (.*)\.ns\. {{1}}.test'), [OTHER_NAME]),
+        (override(rf'{REGEX} answer name (.*)\.ns\. {{1}}.test'), []),
+        (override('rewrite name suffix test ns.svc.cluster.local answer auto'), []),
+        (override('rewrite name prefix old- w. answer auto'), [f'a.override, line 1: a prefix {LABEL}']),
+        (override('rewrite name substring old. w answer auto'), [f'a.override, line 1: a substring {LABEL}']),
+        (override('rewrite name prefix old. w. answer auto'), []),
+    ],
+)
+def test_what_resolves_less_than_it_seems_to_is_named_with_its_remedy(files, expected):
+    assert list(pitfalls(parse(files))) == expected
+
+
+@pytest.mark.parametrize(
+    'text', ['hosts {\n fallthrough\n 10.1.1.1 one.test\n}', 'hosts\nhosts', f'{REGEX} answer sometimes']
+)
+def test_a_saved_corefile_that_is_now_refused_leaves_the_built_in_rules_until_it_is_corrected(tmp_path, text):
     async def scenario(plane):
         config = NodeConfig(name='n', kubeconfig=Path('/unused'), data_dir=tmp_path)
-        data = {'a.override': 'hosts {\n fallthrough\n 10.1.1.1 one.test\n}'}
+        data = {'a.override': text}
+        write_state(plane.admin.env.disk, tmp_path / FILE, {'version': VERSION, 'files': data, 'nodes': {'m': HOST}})
         metadata = {'name': 'coredns-custom', 'namespace': 'kube-system'}
         await plane.admin.create(CONFIGMAPS, {'metadata': metadata, 'data': data})
         settings = DnsSettings(config, plane.admin, names := names_of({}))
-        running = plane.start(settings.run())
+        usual = [WEB, f'one.test at {MACHINE}']
+        assert [outcome(names, name) for name in (WEB_NAME, 'one.test', 'm')] == [*usual, HOST]
+        plane.start(settings.run())
         await asyncio.sleep(5)
-        assert outcome(names, 'one.test') == f'one.test at {MACHINE}'
-        settings.set_lenient(is_lenient=True)
+        assert [outcome(names, name) for name in (WEB_NAME, 'one.test')] == usual
+        assert [event['reason'] for event in (await plane.admin.list(EVENTS, 'kube-system')).items] == [
+            'InvalidCorefile'
+        ]
+        corrected = {'data': {'a.override': 'hosts {\n 10.1.1.1 one.test\n fallthrough\n}'}}
+        await plane.admin.patch(CONFIGMAPS, 'coredns-custom', corrected, 'kube-system')
         await asyncio.sleep(5)
-        assert outcome(names, 'one.test') == '10.1.1.1'
-
-        await stop(running)
-        DnsSettings(config, plane.admin, names := names_of({})).set_lenient(is_lenient=True)
-        assert outcome(names, 'one.test') == '10.1.1.1'
+        assert [outcome(names, name) for name in (WEB_NAME, 'one.test')] == [WEB, '10.1.1.1']
 
     run_virtually(scenario)
 

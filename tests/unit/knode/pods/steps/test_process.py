@@ -80,16 +80,11 @@ async def test_a_variable_may_come_from_a_file_in_an_empty_dir(start):
 
 
 @pytest.mark.parametrize(
-    ('image', 'is_lenient', 'address'),
-    [
-        (IMAGE, False, None),
-        (IMAGE, True, '127.64.0.2'),
-        (PROGRAM, False, '127.64.0.2'),
-        (replace(IMAGE, id=f'{STAND_IN}nginx'), False, '127.64.0.2'),
-    ],
+    ('image', 'address'),
+    [(IMAGE, None), (PROGRAM, '127.64.0.2'), (replace(IMAGE, id=f'{STAND_IN}nginx'), '127.64.0.2')],
 )
-async def test_an_image_is_told_its_address_only_in_an_older_cluster(start, image, is_lenient, address):
-    assert (await start(image=image, node={'is_lenient': lambda: is_lenient})).spec.env.get('POD_IP') == address
+async def test_only_a_program_of_the_machine_or_a_stand_in_is_told_its_address(start, image, address):
+    assert (await start(image=image)).spec.env.get('POD_IP') == address
 
 
 async def test_a_program_with_two_addresses_is_told_both(start):
@@ -259,11 +254,10 @@ async def test_a_container_gets_a_name_server_that_its_network_reaches(start, po
 
 
 @pytest.mark.parametrize('pod', [{'dnsPolicy': 'Default'}, {'hostNetwork': True}])
-@pytest.mark.parametrize(('is_lenient', 'server'), [(False, '10.96.0.0'), (True, '10.96.0.10')])
-async def test_cluster_dns_stands_in_for_the_machines_only_in_an_older_cluster(start, pod, is_lenient, server):
-    node = {'pod_dns': '10.96.0.10', 'dns_relay': '10.96.0.0', 'is_lenient': lambda: is_lenient}
+async def test_the_relay_and_not_cluster_dns_stands_in_for_the_machines_resolver(start, pod):
+    node = {'pod_dns': '10.96.0.10', 'dns_relay': '10.96.0.0'}
     started = await start(pod=pod, own_network=True, node=node, files={'/etc/resolv.conf': 'nameserver 127.0.0.53\n'})
-    assert Path(started.mounts['/etc/resolv.conf'].source).read_text() == f'nameserver {server}\n'
+    assert Path(started.mounts['/etc/resolv.conf'].source).read_text() == 'nameserver 10.96.0.0\n'
 
 
 async def test_a_program_of_the_machine_asks_no_daemon_of_the_machine_for_names(start):
