@@ -72,10 +72,10 @@ def _listed(found: list[str]) -> list[str]:
 
 async def _get(client: Client, path: str, **params: str) -> Obj:
     async with await client.request('GET', path, params=params, deadline_s=CHECK_S) as response:
+        if not response.ok:
+            raise from_status({'code': response.status, 'message': f'GET {path} got {response.status}'})
         answer: Obj = await response.json()
-    if not response.ok:
-        raise from_status(answer)
-    return answer
+        return answer
 
 
 async def _expressions(client: Client, **params: str) -> list[str] | None:

@@ -74,7 +74,7 @@ async def test_a_server_starts_under_a_policy_that_fails_on_everything_and_the_o
     stem = f'admissionregistration.k8s.io/{body["kind"].lower().removesuffix("y")}'
     binding = {'metadata': {'name': 'b'}, 'spec': {'policyName': 'p', 'validationActions': ['Deny']}}
     await storage.create(f'/registry/{stem}ies/p', encode(body))
-    await storage.create(f'/registry/{stem}ybindings/b', encode(binding | {'kind': f'{body["kind"]}Binding'}))
+    await storage.create(f'/registry/{stem}ybindings/b', encode(body | binding | {'kind': f'{body["kind"]}Binding'}))
     async with serve(storage) as world:
         api = await world.user('admin', 'system:masters')
         assert (await api.get('/readyz')).status == 200

@@ -13,7 +13,7 @@ from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import kubernetes_upgrade, readiness
-from kubeling.cluster.machines import upgrade
+from kubeling.cluster.machines import operations, upgrade
 from kubeling.cluster.reports import broken
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings.layout import Layout
@@ -119,7 +119,7 @@ async def test_before_an_api_server_knows_the_check_the_command_finds_the_same_e
 async def test_a_check_that_cannot_be_made_says_so(cluster, monkeypatch):
     monkeypatch.setattr(broken, 'BROKEN_PATH', '/kubeling/release/check')
     [line] = await broken.in_full([cluster.client], DOMAIN)
-    assert line.startswith('! CEL, the Corefile and Ingresses were not checked: the server does not allow')
+    assert line == '! CEL, the Corefile and Ingresses were not checked: GET /kubeling/release/check got 405.'
     monkeypatch.setattr(broken, 'START_S', 0)
     [line] = await broken.at_start(cluster.client, DOMAIN)
     assert line.endswith('not checked: it took too long. `kctl upgrade --check` tries again.')

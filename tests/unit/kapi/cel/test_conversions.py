@@ -17,7 +17,7 @@ def value(expression: str, **variables: object) -> object:
 @pytest.mark.parametrize(
     ('expression', 'text'),
     [
-        ('71', '71'), ('-208', '-208'), ('5040u', '5040'), ("'a'", 'a'), ('true', 'true'), ('type(1)', 'int'),
+        ('71', '71'), ('-208', '-208'), ('5040u', '5040'), ("'a'", 'a'), ('true', 'true'),
         ("b'\\303\\251'", 'é'),
         ('27.125', '27.125'), ('-6.2e-3', '-0.0062'), ('1.0', '1'), ('0.0', '0'), ('-0.0', '-0'),
         ('100000.0', '100000'),
@@ -71,3 +71,7 @@ def test_an_impossible_conversion_fails_with_a_clear_error(expression, why):
 
 def test_a_variable_may_have_the_name_of_a_conversion_function():
     assert value("string == 'a' && string(1) == '1' && {'string': 2}.string == 2", string='a') is True
+
+
+def test_a_type_can_be_formatted():
+    assert value("'%s'.format([type(1)])") == 'int'
