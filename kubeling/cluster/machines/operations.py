@@ -40,13 +40,14 @@ class MachineOperations:
         if requested:
             require_server(self.layout)
             asyncio.run(upgrade.move(self.layout, requested, self.env, check=check, force=force))
-            return
-        if check:
+        elif check:
             asyncio.run(upgrade.check(self.layout, self.env))
             asyncio.run(upgrade.preview(self.layout, self.env))
+            asyncio.run(upgrade.name_broken(self.layout, self.env))
         else:
+            if not force:  # first, because a broken policy may hold up the restart
+                asyncio.run(upgrade.name_broken(self.layout, self.env))
             upgrade.upgrade(self.layout, self.env, force=force)
-        asyncio.run(upgrade.name_broken(self.layout, self.env))
 
     def personal_kubeconfig(self, user: str) -> bytes:
         require_server(self.layout)

@@ -28,7 +28,7 @@ START_S = 10.0
 CHECK_S = 120.0
 _FAILURES = (ClientError, aiohttp.ClientError, TimeoutError)
 _HEADING = '! These do not work as they are written, with this release of Kubeling or on Kubernetes:'
-_PARTLY = 'Once an API server runs this release, the check also covers its files and the custom resources.'
+_PARTLY = 'Once an API server runs this release, `kctl upgrade --check` also covers its files and the custom resources.'
 
 
 async def at_start(client: Client, domain: str) -> list[str]:

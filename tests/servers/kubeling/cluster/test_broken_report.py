@@ -176,14 +176,14 @@ async def test_of_several_machines_only_a_server_names_them(layout, capsys, monk
 
 
 @pytest.mark.parametrize(
-    ('requested', 'check', 'steps'),
+    ('check', 'force', 'steps'),
     [
-        (RequestedChoice(), True, ['check', 'preview', 'name_broken']),
-        (RequestedChoice(), False, ['upgrade', 'name_broken']),
-        (RequestedChoice('1.37'), False, ['move']),
+        (True, False, ['check', 'preview', 'name_broken']),
+        (False, False, ['name_broken', 'upgrade']),
+        (False, True, ['upgrade']),
     ],
 )
-def test_the_upgrade_of_a_machine_and_its_check_end_with_them(monkeypatch, requested, check, steps):
+def test_they_are_named_before_a_machine_is_upgraded_unless_that_is_forced(monkeypatch, check, force, steps):
     monkeypatch.setattr(operations, 'upgrade', module := create_autospec(upgrade))
-    operations.MachineOperations(SimpleNamespace(is_server=True), None).upgrade(requested, check=check, force=False)
+    operations.MachineOperations(None, None).upgrade(RequestedChoice(), check=check, force=force)
     assert [name for name, *_ in module.mock_calls] == steps
