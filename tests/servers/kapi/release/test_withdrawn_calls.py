@@ -43,6 +43,15 @@ async def test_ignore_covers_the_errors_of_a_policy_except_those_of_such_a_call(
         assert NOT_COVERED in refused.json['message']
 
 
+@pytest.mark.parametrize('failure', ['Fail', 'Ignore'])
+async def test_ignore_still_covers_a_mutating_policy_whose_parameters_have_no_kind(api, failure):
+    unknown = {'paramKind': {'apiVersion': 'a.io/v1', 'kind': 'Gone'}, 'failurePolicy': failure}
+    await enforce(api, policy(mutation(CONTAINS) | unknown))
+    reply = await api.post(MAPS, BAD)
+    assert reply.status == (403 if failure == 'Fail' else 201)
+    assert reply.json.get('message', '').startswith('policy "p" denied request: failed to') == (failure == 'Fail')
+
+
 async def test_a_binding_that_only_warns_still_refuses_nothing(api):
     await enforce(api, policy(validation(CONTAINS) | IGNORE), 'Warn')
     made = await api.post(MAPS, BAD)

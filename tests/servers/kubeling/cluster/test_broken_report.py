@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock, create_autospec
 import pytest
 
 from kapi import addons
+from kapi.release.check import ReleaseFinding
 from kapi.server.handlers import release
 from kcore.contracts.ingress import CONTROLLER
 from kcore.env import Env
@@ -70,6 +71,7 @@ async def test_an_ingress_is_named_if_our_proxy_closes_it_for_a_path(cluster):
     await cluster.apply(
         ours | {'spec': {'controller': CONTROLLER}},
         ingress('closed', 'nginx', '/a\x1b(.*)'),
+        ingress('forbidden', 'nginx', '/etc/passwd'),
         ingress('plain', 'nginx', '/a'),
         ingress('not-for-nginx', 'kubeling', '/a(.*)'),
         ingress('of-another-controller', 'other-nginx', '/a(.*)'),
@@ -78,6 +80,8 @@ async def test_an_ingress_is_named_if_our_proxy_closes_it_for_a_path(cluster):
         HEADING,
         '  Ingress default/closed: ingress-nginx would refuse the path /a?(.*) with pathType Prefix; '
         'use ImplementationSpecific. All requests get 503',
+        '  Ingress default/forbidden: ingress-nginx would refuse the path /etc/passwd, because it contains /etc/passwd; '
+        'choose another path. All requests get 503',
     ]
 
 
@@ -151,12 +155,15 @@ async def test_up_names_them_before_it_waits_for_the_components_that_they_may_ho
     assert lines[3] == NAMED
 
 
-@pytest.mark.parametrize('refuses', [False, True])
-async def test_the_check_of_an_upgrade_names_them_and_fails_only_for_a_refusal(layout, capsys, monkeypatch, refuses):
-    monkeypatch.setattr(kubernetes_upgrade.Mover, 'check', AsyncMock(return_value=not refuses))
-    with pytest.raises(ClusterError, match='refuses') if refuses else nullcontext():
+@pytest.mark.parametrize('verdict', ['deprecated', 'refused'])
+async def test_the_check_of_an_upgrade_names_them_and_fails_only_for_a_refusal(layout, capsys, monkeypatch, verdict):
+    finding = ReleaseFinding(verdict, 'user a\x1b', [], 'why')
+    monkeypatch.setattr(release.check, 'of_clients', lambda *_: [finding])
+    with pytest.raises(ClusterError, match='refuses') if verdict == 'refused' else nullcontext():
         await kubernetes_upgrade.run(layout, ['url'], RequestedChoice(), Env.real(), check=True, force=False)
-    assert capsys.readouterr().out.splitlines() == [HEADING, NAMED]
+    *_, row, heading, named = capsys.readouterr().out.splitlines()
+    assert row.split() == [verdict, 'user', 'a?', '-', 'why']
+    assert [heading, named] == [HEADING, NAMED]
 
 
 async def test_a_move_to_another_kubernetes_is_not_followed_by_a_check(layout, capsys, monkeypatch):
