@@ -41,7 +41,7 @@ class ReleaseChoice:
     is_inherited: bool = False
     """Whether the cluster is older than this record. It keeps the kinds that Kubeling served ahead of Kubernetes."""
     is_exact: bool = False
-    """True for a cluster that 0.9.0 or a later release has created. No behaviour depends on it.
+    """True for a cluster that 0.9.0 or a later release has created. Only `kapi.migrations` may read it.
 
     It is written until 0.11.0, because the servers and managers of 0.9.0 are lenient without it.
     """

@@ -80,8 +80,8 @@ async def test_an_ingress_is_named_if_our_proxy_closes_it_for_a_path(cluster):
         HEADING,
         '  Ingress default/closed: ingress-nginx would refuse the path /a?(.*) with pathType Prefix; '
         'use ImplementationSpecific. All requests get 503',
-        '  Ingress default/forbidden: ingress-nginx would refuse the path /etc/passwd, because it contains /etc/passwd; '
-        'choose another path. All requests get 503',
+        '  Ingress default/forbidden: ingress-nginx would refuse the path /etc/passwd, '
+        'because it contains /etc/passwd; choose another path. All requests get 503',
     ]
 
 
@@ -142,14 +142,15 @@ async def layout(cluster, monkeypatch, tmp_path):
     return Layout(tmp_path)
 
 
-async def test_up_names_them_before_it_waits_for_the_components_that_they_may_hold_up(layout, capsys):
+async def test_up_names_them_before_it_waits_for_the_components_that_they_may_hold_up(layout, capsys, monkeypatch):
     async def until_ready(names, _need):
         if 'node-1' in names:
             raise TimeoutError
 
-    reports = SimpleNamespace(until_ready=until_ready, trouble=lambda _: 'not ready')
-    with pytest.raises(ClusterError, match='not ready'):
-        await readiness._components(layout, reports, Env.real(), Progress(Env.real()))
+    reports = SimpleNamespace(until_ready=until_ready, read=AsyncMock(), trouble=lambda _: 'no', has_api_server=bool)
+    monkeypatch.setattr(readiness, 'Reports', lambda _: reports)
+    with pytest.RaisesGroup(ClusterError):
+        await readiness.up(layout, 0, Env.real(), Progress(Env.real()))
     lines = capsys.readouterr().err.splitlines()
     assert [line[0] for line in lines] == ['✓', '✓', '!', ' ', '✗']
     assert lines[3] == NAMED
