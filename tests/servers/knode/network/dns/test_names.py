@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from kapi import addons
+from kcontrol.controllers.clusterdns.plan import service as dns_service
 from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, Resource
 from kcore.statefile import write_state
 from kcore.tasks import stop
@@ -161,6 +162,10 @@ def test_a_name_is_answered_as_in_coredns(files, question, as_in_coredns):
     assert outcome(names_of(files), question) == as_in_coredns
     is_lost = question == WEB_NAME and as_in_coredns != WEB
     assert any("the cluster's" in text for text in pitfalls(parse(files))) or not is_lost
+
+
+def test_a_new_service_still_tells_the_agents_of_0_9_0_to_answer_as_coredns():
+    assert dns_service(OWN)['metadata']['annotations'] == {'kubeling.dev/lenient': 'false'}
 
 
 NO_CLUSTER = "does not answer the cluster's names; add `kubernetes cluster.local` to it"
