@@ -11,7 +11,7 @@ import pytest
 from tests.support.paths import ROOT, TESTS
 from tests.support.releases import LAST
 
-WITHDRAWN = {'kubeling.client:LeaderElector.run': 'hindrance='}
+WITHDRAWN: dict[str, str] = {}
 """The recorded parameters that have gone. Each needs an upgrade step."""
 
 
