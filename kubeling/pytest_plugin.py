@@ -146,7 +146,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
         return getattr(definition.func, '__module__', None) == __name__
 
     manager = getattr(session, '_fixturemanager', None)
-    for name in ('kubeling', 'local_cluster', 'local_store', 'cluster_options', 'cluster', 'shared_cluster'):
+    for name in ('local_cluster', 'local_store', 'cluster_options', 'cluster', 'shared_cluster'):
         last_wins = getattr(manager, '_arg2fixturedefs', {}).get(name)
         first_wins = getattr(manager, '_arg2node2fixturedefs', {}).get(name, {}).get(session)
         for definitions, reverse in ((last_wins, True), (first_wins, False)):
@@ -170,14 +170,8 @@ def local_cluster(_kubeling_processes: Any) -> Any:
 
 
 @pytest.fixture(scope='session')
-def kubeling(_kubeling_processes: Any) -> Any:
-    """The earlier name of `local_cluster`."""
-    return _kubeling_processes
-
-
-@pytest.fixture(scope='session')
 def _kubeling_processes(pytestconfig: pytest.Config, kubeling_kubernetes: str) -> Iterator[Any]:
-    """The cluster behind both fixtures, so that a project's own `local_cluster` does not change what `kubeling` is."""
+    """The cluster behind `local_cluster`. The guard knows it by this name, which a project's own fixtures lack."""
     network = pytestconfig.getoption('kubeling_pod_network')
     options = {'control_plane': pytestconfig.getoption('kubeling_control_plane'), **_file(pytestconfig)}
     with ExitStack() as stack:

@@ -46,8 +46,7 @@ async def _renew(own: OwnWrites, address: str) -> None:
     key = MASTER_LEASES + address
     # The value changes with every renewal, because an equal one would not be written and the key would expire.
     stamp = own.clock.wall().isoformat()
-    # During a rolling upgrade, an older API server refuses a move to another Kubernetes while a lease lacks `release`.
-    lease = {'metadata': {'name': address}, 'renewed': stamp, 'release': own.gates.release}
+    lease = {'metadata': {'name': address}, 'renewed': stamp}
     value = orjson.dumps(lease | {runs.FIELD: own.cache.runs.own, compression.LEASE_FIELD: True})
 
     async def change(_: Versioned) -> bytes:

@@ -1,4 +1,4 @@
-"""Today's form of a value that an earlier release stored. It is what a server of 0.8.0 serves for that value.
+"""Today's form of a value that an earlier release stored.
 
 Up to 0.2.0, a built-in object was stored as the client's JSON. Such a value begins with `apiVersion`, while
 `kapi.storage.codec` writes `kind` first.

@@ -1,8 +1,8 @@
 """The pass that stores all objects in today's form. A server runs it before it loads its cache.
 
 No client can tell a rewritten object from the old one, except by its resourceVersion: this server serves nothing
-before its pass ends, and one of 0.8.0 converts each value that it reads in the same way. So no rollout starts. The
-exception is `--keep-stored-templates`; see `kapi.migrations.unconverted`.
+before its pass ends, and one that has left old values converts each at its read in the same way. So no rollout starts.
+The exception is `--keep-stored-templates`; see `kapi.migrations.unconverted`.
 
 No server writes an old form over a new one. So the pages need no common revision, several servers can run the pass at
 once, and one that was cut starts over. Its last write notes the result in the release record.

@@ -14,7 +14,7 @@ from kapi.registry.kind import Kind
 from kapi.registry.normal import schema_of
 from kapi.storage.base import Storage
 from kapi.storage.codec import encode
-from kapi.storage.compression import CompressedStorage, expanded
+from kapi.storage.converting import ConvertingStorage
 from kcore.features import ungated
 from kcore.features.gates import Gates
 
@@ -22,7 +22,7 @@ _TYPE = re.compile(rb'\{"kind":"(\w+)","apiVersion":"([^"]+)"')
 _UNDATED = b'"creationTimestamp":null'
 
 
-class OlderKubernetesObjects(CompressedStorage):
+class OlderKubernetesObjects(ConvertingStorage):
     """A `Storage` that returns the built-in `kinds` in the normal form and with the defaults of `gates`."""
 
     def __init__(self, inner: Storage, kinds: Iterable[Kind], gates: Gates) -> None:
@@ -32,7 +32,6 @@ class OlderKubernetesObjects(CompressedStorage):
         self._has_max_unavailable = gates.is_enabled('MaxUnavailableStatefulSet')
 
     def _converted(self, key: str, value: bytes) -> bytes:
-        value = expanded(value)
         is_set = self._has_max_unavailable and value.startswith(b'{"kind":"StatefulSet","apiVersion":"apps/v1"')
         lacks_default = is_set and b'"rollingUpdate":' in value and b'"maxUnavailable":' not in value
         named = _TYPE.match(value) if lacks_default or (self._omits_null and _UNDATED in value) else None

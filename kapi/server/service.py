@@ -61,6 +61,7 @@ from kapi.server.services import Services
 from kapi.server.workloads import WorkloadConnections
 from kapi.storage.base import Storage, StorageError
 from kapi.storage.cache import Cache
+from kapi.storage.compression import CompressedStorage
 from kapi.storage.delayed import DelayedCopy
 from kapi.ui import files as ui
 from kapi.usage.figures import NodeUsageCache
@@ -181,7 +182,7 @@ class ApiServer(Services):
         return self._copies[-1]
 
     def _readable(self, storage: Storage) -> Storage:
-        return OlderKubernetesObjects(storage, self._built_in, self.gates)
+        return OlderKubernetesObjects(CompressedStorage(storage), self._built_in, self.gates)
 
     def _admission_chain(self) -> AdmissionChain:
         """Load the admission settings and manifests, and build the chain. Raises BadSetting."""

@@ -1,4 +1,4 @@
-"""The fixture `kubeling`, used in a test outside this project."""
+"""The fixture `local_cluster`, used in a test outside this project."""
 
 import os
 import subprocess
@@ -14,11 +14,11 @@ from tests.support.paths import ROOT
 THEIRS = """
 import os, signal
 
-def test_mine(kubeling):
-    assert kubeling.kctl("get", "nodes", "-o", "name") == "node/node-1\\n"
-    print("DATA", kubeling.data)
+def test_mine(local_cluster):
+    assert local_cluster.kctl("get", "nodes", "-o", "name") == "node/node-1\\n"
+    print("DATA", local_cluster.data)
 
-def test_killed(kubeling):
+def test_killed(local_cluster):
     if os.environ.get("KILL"):
         os.kill(os.getpid(), signal.SIGKILL)
 """

@@ -6,7 +6,6 @@ import yaml
 
 from kapi.schemas import protoencode, sizes
 from kapi.storage import compression
-from kapi.storage.cache import MASTER_LEASES
 from tests.support.cost import counted_work
 from tests.support.kapi.crd.fixtures import custom, definition
 from tests.support.memory import allocations
@@ -80,13 +79,7 @@ async def test_a_config_map_of_a_megabyte_is_stored_however_long_its_json_is(api
     assert yaml.load(read.text, yaml.CSafeLoader)['data'] == {'a': text}
 
 
-async def test_nothing_is_compressed_while_an_older_api_server_runs(world, api):
-    lease = f'{MASTER_LEASES}127.0.0.9:6443'
-    await world.server.storage.create(lease, b'{"metadata":{"name":"127.0.0.9:6443"},"run":"a"}')
-    refused = await api.post(MAPS, config_map(CSV))
-    assert refused.status == 413
-    assert 'until the API server at 127.0.0.9:6443 is upgraded' in refused.json['message']
-    await world.server.storage.delete(lease)
+async def test_an_object_whose_json_exceeds_the_stores_limit_is_stored_compressed(world, api):
     assert (await api.post(MAPS, config_map(CSV))).status == 201
     stored = (await world.server.storage.get('/registry/configmaps/default/a')).value
     assert orjson.loads(compression.expanded(stored))['data'] == {'a': CSV}
