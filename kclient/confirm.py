@@ -7,7 +7,8 @@ A read that fails raises an ApiError, and so never passes for an absence.
 
 from kclient.api import Client
 from kclient.errors import Conflict, NotFound, failure
-from kcore.features.choice import RELEASE_PATH, ReleaseChoice, parse
+from kcore.contracts.owners import OWNERS_CORRECTED
+from kcore.features.choice import RELEASE_PATH
 from kcore.meta.gvk import BadNameError, Resource
 from kcore.meta.objects import Obj, key_of, name_of, namespace_of
 
@@ -46,10 +47,10 @@ async def confirm_absent(client: Client, r: Resource, name: str, namespace: str 
         raise outdated_error(r, found)
 
 
-async def is_exact(client: Client) -> bool:
-    """Whether the cluster follows Kubernetes without the leniencies of older clusters; see `ReleaseChoice`."""
+async def are_owners_corrected(client: Client) -> bool:
+    """Whether the owner references that earlier releases stored have been corrected. Their servers do not say so."""
     try:
-        return parse(ReleaseChoice, await client._json('GET', RELEASE_PATH)).is_exact
+        return (await client._json('GET', RELEASE_PATH)).get(OWNERS_CORRECTED) is True
     except NotFound:  # upstream's API server
         return True
 

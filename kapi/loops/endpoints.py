@@ -15,6 +15,7 @@ from kapi.errors import ApiError
 from kapi.kinds.core import endpoints, service
 from kapi.kinds.discovery import endpointslice
 from kapi.loops.triggers import every
+from kapi.migrations import owners
 from kapi.registry.catalog import key_prefix
 from kapi.registry.own import OwnWrites
 from kapi.storage import compression, runs
@@ -47,7 +48,9 @@ async def _renew(own: OwnWrites, address: str) -> None:
     # The value changes with every renewal, because an equal one would not be written and the key would expire.
     stamp = own.clock.wall().isoformat()
     lease = {'metadata': {'name': address}, 'renewed': stamp}
-    value = orjson.dumps(lease | {runs.FIELD: own.cache.runs.own, compression.LEASE_FIELD: True})
+    value = orjson.dumps(
+        lease | {runs.FIELD: own.cache.runs.own, compression.LEASE_FIELD: True, owners.LEASE_FIELD: True}
+    )
 
     async def change(_: Versioned) -> bytes:
         return value

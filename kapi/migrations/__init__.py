@@ -1,1 +1,4 @@
-"""Converts the objects that earlier releases of Kubeling stored, before a server reads them. `rewrite` has the pass."""
+"""Converts the objects that earlier releases of Kubeling stored.
+
+`rewrite` has the pass over their forms, before a server reads them. `owners` corrects references while it serves.
+"""

@@ -15,6 +15,7 @@ from kapi.release.apis import served_kinds
 from kapi.storage.base import KeyExists, KeyMissing, Storage, Versioned
 from kapi.storage.cache import REGISTRY, RELEASE_PREFIX
 from kcore.bad_setting import BadSetting
+from kcore.contracts.owners import OWNERS_CORRECTED
 from kcore.env import Disk
 from kcore.features.choice import INHERITED_RELEASE, ReleaseChoice, RequestedChoice, load, parse, request_file
 from kcore.features.gates import minor_of
@@ -64,7 +65,7 @@ async def settle(storage: Storage, config: ApiConfig, disk: Disk) -> ReleaseChoi
         choice = first.after(flags) if first else ReleaseChoice.of(flags)
         served_kinds(choice)
         with contextlib.suppress(KeyExists):
-            await storage.create(KEY, _encode(choice, {_UNCONVERTED: ''}))
+            await storage.create(KEY, _encode(choice, {_UNCONVERTED: '', OWNERS_CORRECTED: True}))
             break
     for requested in filter(None, (left, flags)):
         choice = await change(storage, requested)
@@ -121,9 +122,17 @@ async def unconverted(storage: Storage) -> tuple[str, int]:
 
 async def note_unconverted(storage: Storage, prefix: str) -> int:
     """Note that only the keys under `prefix` may have an old form, and return the revision. Raises StorageError."""
+    return await _note(storage, {_UNCONVERTED: prefix})
 
+
+async def note_owners(storage: Storage, *, are_corrected: bool) -> None:
+    """Note whether all misnamed owner references have been corrected. Raises StorageError."""
+    await _note(storage, {OWNERS_CORRECTED: are_corrected})
+
+
+async def _note(storage: Storage, fields: Obj) -> int:
     async def noted(stored: Versioned) -> bytes:
-        return orjson.dumps(orjson.loads(stored.value) | {_UNCONVERTED: prefix})
+        return orjson.dumps(orjson.loads(stored.value) | fields)
 
     with contextlib.suppress(KeyExists):
         await storage.create(KEY, _encode(INHERITED_RELEASE, {}))

@@ -34,6 +34,7 @@ from kapi.loops.apiservices import ApiServices
 from kapi.loops.definitions import DefinitionLoop
 from kapi.loops.faults import FaultRules
 from kapi.loops.legacytokens import record_token_use
+from kapi.loops.owners import keep_corrected
 from kapi.loops.removed import forget_removed
 from kapi.loops.repair import AddressRepair
 from kapi.loops.staleness import end_stale_watches
@@ -274,7 +275,10 @@ class ApiServer(Services):
         """The control loops, by name. Each is restarted when it fails."""
         injects = 'faults' in self.config.chosen_addons
         follow_issuers = self.authentication.follow_configuration
+        skips = self.config.skip_unreadable_secrets
+        correct_owners = partial(keep_corrected, self.cache, self.catalog, self.custom, skips_secrets=skips)
         return {
+            **({'owner references': correct_owners} if self.follows_record else {}),
             **({'fault rules': FaultRules(self.own, self.custom, self.faults).run} if injects else {}),
             **({'history': self.history.recorder.run} if self.history.enabled else {}),
             **({'usage history': self.trends.run} if self.config.kubelet_client_cert else {}),

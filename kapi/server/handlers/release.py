@@ -1,13 +1,17 @@
 """`/kubeling/release`: shows the cluster's Kubernetes release, checks a change to another one, and carries it out."""
 
+from dataclasses import asdict
+
 import orjson
 
 from kapi.admission.typechecking import TypeChecking
 from kapi.errors import BadRequest, MethodNotAllowed, UnknownPath
+from kapi.migrations import owners
 from kapi.release import apis, check, expressions, record
 from kapi.server import bodies
 from kapi.server.context import Context, Reply
 from kcore.bad_setting import BadSetting
+from kcore.contracts.owners import OWNERS_CORRECTED
 from kcore.features.choice import BROKEN_PATH, CHECK_PATH, RELEASE_PATH, RequestedChoice, parse
 
 FINDINGS_MAX = 2_000
@@ -20,7 +24,7 @@ async def route(ctx: Context) -> Reply:
     server = ctx.server
     asked = (ctx.raw.method, ctx.info.path)
     if asked == ('GET', RELEASE_PATH):
-        return Reply(orjson.dumps(server.choice))
+        return await _show(ctx)
     if asked == ('GET', BROKEN_PATH):
         return await _broken(ctx)
     if asked not in {('PUT', RELEASE_PATH), ('POST', CHECK_PATH)}:
@@ -37,6 +41,13 @@ async def route(ctx: Context) -> Reply:
         return Reply(orjson.dumps(await record.change(server.cache, requested)))
     except BadSetting as e:
         raise BadRequest(str(e)) from e
+
+
+async def _show(ctx: Context) -> Reply:
+    server = ctx.server
+    await server.cache.fresh()
+    is_pending = server.follows_record and not owners.is_finished(server.cache)  # a test cluster has no past
+    return Reply(orjson.dumps(asdict(server.choice) | {OWNERS_CORRECTED: not is_pending}))
 
 
 async def _check(ctx: Context, requested: RequestedChoice) -> Reply:

@@ -9,7 +9,7 @@ from typing import NoReturn
 
 import structlog
 
-from kclient.confirm import is_exact, read
+from kclient.confirm import are_owners_corrected, read
 from kclient.discovery import Discovery, discover
 from kclient.errors import ClientError, Conflict, Invalid, NotFound
 from kclient.informer import Informer
@@ -178,7 +178,10 @@ class Collector:
         node = self.graph.nodes.get(uid)
         if node is None:
             return
-        owners = {} if node.deleting else {str(r['uid']): await self._state(node, r) for r in node.owners}
+        owners: dict[str, g.OwnerState] = {}
+        for ref in () if node.deleting else node.owners:
+            if owners.get(str(ref['uid']), 'absent') == 'absent':  # of two references with one uid, one may be right
+                owners[str(ref['uid'])] = await self._state(node, ref)
         for action in g.decide(self.graph, node, owners):
             node = await self._act(node, action)
 
@@ -190,8 +193,10 @@ class Collector:
         named = self._found.find(str(ref.get('apiVersion')), str(ref.get('kind')))
         if named and (node.namespace or not named.namespaced):
             is_misnamed = (named.qualified, ref.get('name')) != (owner.resource.qualified, owner.name)
-            if is_misnamed and await is_exact(self._c.client):
-                return await self._read_state(named, node.namespace, str(ref.get('name')), owner.uid)
+            if is_misnamed:
+                if await are_owners_corrected(self._c.client):
+                    return await self._read_state(named, node.namespace, str(ref.get('name')), owner.uid)
+                self.queue.add_after(node.uid, SYNC_S)  # the migration may have passed it already
         if not owner.foreground:
             return 'solid'
         # A second deletion may have changed the owner's policy to Orphan.

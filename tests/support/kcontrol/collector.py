@@ -7,9 +7,10 @@ from structlog.testing import capture_logs
 
 from kcontrol.controllers.gc import reconcile
 from kcontrol.controllers.gc.reconcile import Collector
+from kcore.features.choice import RELEASE_PATH
 from kcore.meta.gvk import CONFIGMAPS, CRDS, EVENTS, NODES, SECRETS, Resource
 from kcore.sim import World
-from tests.support.kcontrol.memory_api import MemoryApi, reference
+from tests.support.kcontrol.memory_api import MemoryApi, reference, refusal
 
 KITES = Resource('example.com', 'v1', 'kites', 'Kite')
 HOLD = 'example.com/hold'
@@ -23,6 +24,14 @@ class Site(MemoryApi):
         self.world = World(1)
         super().__init__(self.world.host('manager').env, CONFIGMAPS, SECRETS, NODES, EVENTS, CRDS, KITES)
         self.c = self.context()
+        self.release = {'owners_corrected': True}
+        """The record of the release, or the status code with which its read fails."""
+
+    async def _json(self, method, path):
+        assert (method, path) == ('GET', RELEASE_PATH)
+        if isinstance(self.release, int):
+            raise refusal(self.release)
+        return self.release
 
     def play(self, scenario):
         async def main():

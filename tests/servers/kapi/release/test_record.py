@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from kapi import app
 from kclient.api import Client
+from kclient.confirm import are_owners_corrected
 from kclient.following import run_with_release
 from kclient.informer import Informer
 from kclient.kubeconfig import ClientConfig
@@ -45,12 +46,14 @@ async def test_a_running_server_and_its_clients_follow_a_move(authority, env, tm
             running.append(tasks.start_detached('client', run_with_release(client, work)))
             made = await client.create(CONFIGMAPS, {'metadata': {'name': 'kept', 'namespace': 'default'}})
             await until(lambda: terms)
+            assert await are_owners_corrected(client)
             assert await put(guest, {'release': '1.35'}) == 403
             async with await guest.request('POST', CHECK_PATH, body={}) as response:
                 assert response.status == 403
             assert [await put(client, {'release': release}) for release in (1.35, '1.99', '1.35')] == [400, 400, 200]
             await until(lambda: terms == [gates_of('1.33'), gates_of('1.35')])
             assert await client.get(CONFIGMAPS, 'kept', 'default') == made
+            assert await are_owners_corrected(client)
             assert load(env.disk, file, ReleaseChoice) == ReleaseChoice('1.35', is_exact=True)
             async with await client.request('GET', '/metrics') as response:
                 metrics = await response.text()

@@ -6,12 +6,10 @@ docs/develop/irreversible-steps.md.
 
 import asyncio
 from contextlib import nullcontext
-from unittest.mock import AsyncMock
 
 import pytest
 
 from kclient.queue import OVERALL_BURST
-from kcontrol.controllers.gc import reconcile
 from kcontrol.controllers.gc.reconcile import ABSENT_MAX, SYNC_S
 from kcore.meta.gvk import CONFIGMAPS, NODES, SECRETS
 from tests.support.kcontrol.collector import GONE, api, blocking
@@ -206,21 +204,19 @@ def test_the_memory_of_absent_owners_is_bounded(api, owner, others):
 
 
 @pytest.mark.parametrize(
-    ('resource', 'mistake', 'is_exact', 'stays'),
+    ('resource', 'mistake', 'stays'),
     [
-        (CONFIGMAPS, {}, True, True),
-        (CONFIGMAPS, {'name': 'misspelt'}, True, False),
-        (CONFIGMAPS, {'name': 'misspelt'}, False, True),
-        (CONFIGMAPS, {'kind': 'Secret'}, True, False),
-        (CONFIGMAPS, {'kind': 'Unserved'}, True, True),
-        (NODES, {'name': 'misspelt'}, True, False),
-        (NODES, {'kind': 'Secret'}, True, True),
+        (CONFIGMAPS, {}, True),
+        (CONFIGMAPS, {'name': 'misspelt'}, False),
+        (CONFIGMAPS, {'kind': 'Secret'}, False),
+        (CONFIGMAPS, {'kind': 'Unserved'}, True),
+        (NODES, {'name': 'misspelt'}, False),
+        (NODES, {'kind': 'Secret'}, True),
     ],
 )
-def test_the_uid_of_a_cached_owner_keeps_a_dependent_unless_an_exact_cluster_can_look_up_the_wrong_name(
-    api, monkeypatch, *, resource, mistake, is_exact, stays
+def test_the_uid_of_a_cached_owner_keeps_a_dependent_unless_the_wrong_name_can_be_looked_up(
+    api, resource, mistake, stays
 ):
-    monkeypatch.setattr(reconcile, 'is_exact', AsyncMock(return_value=is_exact))
     owner = api.add('owner', NODES)
 
     @api.play
@@ -228,3 +224,61 @@ def test_the_uid_of_a_cached_owner_keeps_a_dependent_unless_an_exact_cluster_can
         api.add('dependent', resource, owners=[reference(owner, **mistake)])
         await api.settle()
         assert ('dependent' in api.objects) == stays
+
+
+@pytest.mark.parametrize('names', [('owner', 'misspelt'), ('misspelt', 'owner')])
+def test_a_right_reference_keeps_a_dependent_beside_a_misnamed_one_with_its_uid(api, names):
+    owner = api.add('owner', NODES)
+
+    @api.play
+    async def _():
+        api.add('dependent', owners=[reference(owner, name=name) for name in names])
+        await api.settle()
+        assert api.owners('dependent') == [*names]
+
+
+@pytest.mark.parametrize(
+    'release',
+    [{'is_exact': True}, {'owners_corrected': False}, 403, 503],
+    ids=['an earlier server', 'unfinished', 'forbidden', 'unavailable'],
+)
+def test_a_misnamed_reference_keeps_its_dependent_until_the_server_says_that_all_were_corrected(api, release):
+    api.release = release
+    owner = api.add('owner', NODES)
+
+    @api.play
+    async def _():
+        api.add('dependent', owners=[reference(owner, name='misspelt')])
+        await api.settle(2 * SYNC_S)
+        assert api.objects.keys() == {'owner', 'dependent'}
+        api.release = {'owners_corrected': True}
+        await api.settle(4 * SYNC_S)
+        assert api.objects.keys() == {'owner'}
+
+
+def test_upstreams_api_server_has_no_references_to_correct(api):
+    api.release = 404
+    owner = api.add('owner', NODES)
+
+    @api.play
+    async def _():
+        api.add('dependent', owners=[reference(owner, name='misspelt')])
+        await api.settle()
+        assert api.objects.keys() == {'owner'}
+
+
+def test_a_dependent_stays_if_the_cache_has_missed_the_correction_of_its_reference(api):
+    api.release = {'owners_corrected': False}
+    owner = api.add('owner', NODES)
+
+    @api.play
+    async def _():
+        api.add('dependent', owners=[reference(owner, name='misspelt')])
+        await api.settle()
+        with api.gap(CONFIGMAPS):
+            api.edit('dependent', ownerReferences=[reference(owner)])
+            api.release = {'owners_corrected': True}
+            await api.settle(SYNC_S + 1)
+            assert ('configmaps', 'dependent') in api.sent('delete')
+        await api.settle(2 * SYNC_S)
+        assert api.owners('dependent') == ['owner']
