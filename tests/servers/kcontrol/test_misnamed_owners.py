@@ -80,13 +80,15 @@ async def test_what_is_stored_until_the_last_earlier_server_has_gone_is_correcte
     await cluster.eventually('configmap/dependent', 'deleted')
 
 
-@pytest.mark.parametrize('absence', ['1s', '1m'], ids=['before the pass', 'after the pass'])
-async def test_an_earlier_server_that_returns_makes_the_pass_due_again(cluster, absence):
+@pytest.mark.parametrize(('absence', 'named'), [('1s', 'other'), ('1m', 'owner')], ids=['before the pass', 'after it'])
+async def test_an_earlier_server_that_returns_makes_the_pass_due_again(cluster, absence, named):
     storage = await come_from_the_last_release(cluster)
+    await own(cluster, {'name': 'other'}, 'first')
     await storage.delete(EARLIER_LEASE)
     await cluster.clock.advance(absence)
     await storage.create(EARLIER_LEASE, EARLIER)
     await cluster.clock.advance('1m')
+    assert await named_owner(cluster, 'first') == ('ConfigMap', named)
     await own(cluster, {'name': 'other'})
     await cluster.never('configmap/dependent', 'deleted', within='2m')
     await storage.delete(EARLIER_LEASE)
