@@ -96,3 +96,10 @@ def test_a_start_keeps_the_namespace_in_the_clusters_own_kubeconfig_and_other_ch
     assert 'keeps only the namespaces' in capsys.readouterr().err
     ClusterPlan(layout, env).prepare()
     assert load(layout.kubeconfig, env).namespace == 'team'
+
+
+def test_a_file_that_may_not_be_written_is_not_replaced(monkeypatch, capsys):
+    before = Path('first').read_bytes()
+    monkeypatch.setattr('os.access', lambda path, mode, **_: Path(path).name != 'first')  # root may write any file
+    assert (config('set-context one -n x'), Path('first').read_bytes()) == (1, before)
+    assert capsys.readouterr().err.endswith('first cannot be written: permission denied\n')

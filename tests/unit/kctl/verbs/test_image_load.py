@@ -76,3 +76,17 @@ def test_a_line_without_a_usable_source_loads_nothing(api, monkeypatch, capfd, *
     assert load(monkeypatch, line, is_terminal=is_terminal) == 1
     assert capfd.readouterr().err.startswith(f'error: {error}')
     assert not api.loaded
+
+
+@pytest.mark.parametrize('name', ['app:1', 'absent.tar'])
+def test_the_name_of_a_file_or_of_an_archive_is_not_taken_for_an_image(api, monkeypatch, capfd, name):
+    Path('app:1').write_text('no archive')
+    assert load(monkeypatch, name, is_terminal=True) == 1
+    assert capfd.readouterr().err.startswith(f'error: {name}: ')
+    assert not api.loaded
+
+
+def test_a_node_that_refuses_the_image_fails_the_command(api, monkeypatch, capfd):
+    monkeypatch.setattr(api, 'lines', lambda *_, **__: [b'{"error": "the disk is full"}'])
+    assert load(monkeypatch, 'app:1', is_terminal=True) == 1
+    assert 'the disk is full' in capfd.readouterr().err

@@ -1,9 +1,11 @@
 """Which kubeconfig a command takes."""
 
 import json
+from pathlib import Path
 
 import pytest
 
+from kclient.blocking.errors import CommandError
 from kcore.env import Env
 from kctl.main import main
 from kctl.verbs.lib.session import GlobalFlags, Session
@@ -64,3 +66,22 @@ def test_one_of_three_terminals_asks_for_a_second(nowhere, monkeypatch, running,
     monkeypatch.setattr(supervisors, 'of', lambda *_: dict.fromkeys(running))
     write_kubeconfig(nowhere / '.kube/config', 'https://127.0.0.1:1')
     assert Session(GlobalFlags()).http.why_refused().endswith(f'cluster {advice}` in a second terminal.')
+
+
+def test_a_stopped_cluster_is_named_with_the_command_that_starts_it(nowhere, monkeypatch):
+    monkeypatch.setattr(supervisors, 'data_of', lambda *_: nowhere / 'below/.kubeling')
+    monkeypatch.setattr(supervisors, 'of', lambda *_: {})
+    write_kubeconfig(nowhere / '.kube/config', 'https://127.0.0.1:1')
+    assert Session(GlobalFlags()).http.why_refused().endswith('cluster up` starts it.')
+
+
+def test_a_local_kubeconfig_is_refused_until_the_user_has_started_its_cluster(nowhere, capsys):
+    data = nowhere / 'below/.kubeling'
+    write_kubeconfig(data / 'kubeconfig', 'https://127.0.0.1:1')
+    write_kubeconfig(nowhere / '.kube/config', 'https://127.0.0.1:2')
+    with pytest.raises(CommandError, match='you have not started the cluster of'):
+        Session().kubeconfig_files()
+    (data / started.LOCK_FILE).touch()
+    started.add(data, Env.real())
+    assert Session(is_quiet=True).kubeconfig_files() == [Path('.kubeling/kubeconfig')]
+    assert capsys.readouterr().err == ''
