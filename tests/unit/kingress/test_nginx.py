@@ -1,8 +1,8 @@
-"""The paths that ingress-nginx refuses."""
+"""The paths that ingress-nginx refuses, and the classes that we serve in its place."""
 
 import pytest
 
-from kingress.plan.nginx import refusals
+from kingress.plan.nginx import CONTROLLER, DEFAULT_MARK, refusals, served_classes
 
 
 @pytest.mark.parametrize(
@@ -19,3 +19,12 @@ from kingress.plan.nginx import refusals
 def test_a_path_is_refused_for_its_type_or_for_a_forbidden_word(path, kind, count):
     ingress = {'spec': {'rules': [{'http': {'paths': [{'path': path, 'pathType': kind}]}}]}}
     assert len([*refusals(ingress)]) == count
+
+
+@pytest.mark.parametrize(
+    ('controller', 'mark', 'is_served'),
+    [(CONTROLLER, 'true', True), (CONTROLLER, 'false', False), ('other', 'true', False)],
+)
+def test_an_ingress_without_a_class_is_served_only_if_a_class_of_ours_is_the_default(controller, mark, is_served):
+    one = {'metadata': {'name': 'a', 'annotations': {DEFAULT_MARK: mark}}, 'spec': {'controller': controller}}
+    assert served_classes([one])[''] is is_served

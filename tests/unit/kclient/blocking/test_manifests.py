@@ -107,3 +107,7 @@ def test_a_directory_is_read_whole_or_not_at_all(tmp_path, broken):
     assert [each.name for each in manifests.read([str(tmp_path)], recursive=True)] == ['a', 'b', 'c']
     with unreadable(tmp_path / broken), pytest.raises(CommandError, match=f'{broken}: Input/output error'):
         manifests.read([str(tmp_path)], recursive=True)
+
+
+def test_empty_documents_are_skipped():
+    assert [obj['kind'] for obj in parsed(f'---\n# nothing\n---\nnull\n---\n{HEAD}---\n')] == ['ConfigMap']

@@ -1,11 +1,12 @@
 """The synchronous client's queries, and what it makes of statuses and streams."""
 
 import http.server
+import json
 from contextlib import closing
 
 import pytest
 
-from kclient.blocking.errors import error_of_response, kubectl_text
+from kclient.blocking.errors import CommandError, ObjectFailures, error_of_response, kubectl_text
 from kclient.blocking.http import Http
 from kclient.errors import ApiError
 from kclient.kubeconfig import ClientConfig
@@ -60,3 +61,15 @@ def test_a_status_is_a_refusal_from_400_on(web, ask):
 )
 def test_a_failure_without_a_status_is_told_by_its_body_or_else_by_its_code(body, message):
     assert kubectl_text(error_of_response(502, body)) == f'Error from server: {message}'
+
+
+def test_several_failures_have_a_line_each_and_only_the_servers_name_it():
+    failures = ObjectFailures([error_of_response(404, b'no such pod'), CommandError('no such file')])
+    assert str(failures) == 'Error from server (NotFound): no such pod\nno such file'
+
+
+def test_a_cause_of_an_invalid_object_has_its_field_if_it_names_one():
+    causes = [{'field': 'spec.replicas', 'message': 'is negative'}, {'message': 'is too large'}]
+    status = {'kind': 'Status', 'reason': 'Invalid', 'details': {'kind': 'Job', 'name': 'a', 'causes': causes}}
+    text = kubectl_text(error_of_response(422, json.dumps(status).encode()))
+    assert text == 'The Job "a" is invalid: \n* spec.replicas: is negative\n* is too large'

@@ -1,0 +1,58 @@
+"""A WebSocket whose server reads slowly or leaves, and its wait for other descriptors."""
+
+import base64
+import hashlib
+import socket
+from contextlib import closing
+from types import SimpleNamespace
+
+import pytest
+
+from kclient.blocking.websocket import WebSocket
+
+
+@pytest.fixture
+def ends():
+    """A WebSocket, and the socket of its server."""
+
+    def upgrade(path, params, protocol, headers):
+        digest = hashlib.sha1(f'{headers["Sec-WebSocket-Key"]}258EAFA5-E914-47DA-95CA-C5AB0DC85B11'.encode()).digest()
+        return near, {'sec-websocket-accept': base64.b64encode(digest).decode()}
+
+    near, far = socket.socketpair()
+    near.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
+    with far, closing(WebSocket(SimpleNamespace(upgrade=upgrade), '/', {}, ['v5'])) as client:
+        yield client, far
+
+
+def test_a_message_that_does_not_fit_leaves_as_the_server_reads_and_holds_back_the_next(ends):
+    client, server = ends
+    assert [*client.arrived()] == []
+    client.send(bytes(60_000))
+    assert not client.can_send
+    received = b''
+    while not client.can_send:
+        received += server.recv(100_000)
+        client.wait()
+    received += server.recv(100_000)
+    assert len(received) == 60_000 + len(b'..' + b'ln' + b'mask')
+
+
+def test_the_last_message_of_a_server_that_has_left_arrives_and_nothing_more_can_be_sent(ends):
+    client, server = ends
+    server.sendall(b'\x82\3bye')
+    server.close()
+    client.send(b'late')
+    assert not client.can_send
+    assert [*client.arrived()] == [b'bye']
+    assert not client.is_open
+
+
+def test_a_wait_says_whether_another_descriptor_is_readable(ends):
+    client, server = ends
+    other, writer = socket.socketpair()
+    with other, writer:
+        server.sendall(b'\x82\0')
+        assert not client.wait(other.fileno())
+        writer.sendall(b'key')
+        assert client.wait(other.fileno())
