@@ -1,11 +1,14 @@
-"""What is left of a throwaway cluster whose keeper has died."""
+"""The environment of a throwaway cluster's command, and what is left of the cluster after its keeper."""
 
+import json
 import os
+import socket
 
 import pytest
 
 from kubeling import throwaway
 from kubeling.cluster.settings.overrides import override
+from kubeling.guard.own import ALLOW_VARIABLE
 
 LOGS = {'api-1.log': 'served', 'store-1.log': 'stored'}
 
@@ -40,3 +43,35 @@ def test_the_directory_goes_also_if_its_logs_cannot_be_copied(folder, tmp_path, 
         (folder / 'logs/api-1.log').touch()
     assert not folder.exists()
     assert capsys.readouterr().err.startswith('kubeling: [Errno 2] No such file or directory')
+
+
+def test_nothing_is_left_to_do_after_a_keeper_that_has_cleaned_up(folder, capsys):
+    with throwaway.Throwaway(simulated=True, given=override(), logs=None):
+        folder.rmdir()
+    assert capsys.readouterr().err == ''
+
+
+def write_kubeconfig(file, server):
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(json.dumps({'clusters': [{'name': 'a', 'cluster': {'server': server}}]}))
+
+
+@pytest.mark.parametrize(
+    ('has_own', 'allowed', 'is_guarded'), [(True, '', True), (True, '1', False), (False, '', False)]
+)
+def test_the_command_gets_another_home_if_the_users_has_a_cluster_that_it_may_not_reach(
+    folder, tmp_path, monkeypatch, *, has_own, allowed, is_guarded
+):
+    home = tmp_path / 'user'
+    monkeypatch.setenv('HOME', str(home))
+    monkeypatch.setenv(ALLOW_VARIABLE, allowed)
+    write_kubeconfig(folder / 'kubeconfig', 'https://127.0.0.1:1')
+    if has_own:
+        write_kubeconfig(home / '.kube/config', 'https://127.0.0.1:2')
+    ours, keepers = socket.socketpair()
+    keepers.sendall(f'ready {json.dumps({"kubeconfig": str(folder / "kubeconfig"), "collection": "c"})}\n'.encode())
+    monkeypatch.setattr(socket, 'socketpair', lambda: (ours, keepers))
+    with throwaway.Throwaway(simulated=True, given=override(), logs=None) as cluster:
+        variables = cluster.wait_until_ready()
+    assert variables['KUBECONFIG'] == str(folder / 'kubeconfig')
+    assert variables['HOME'] == str(folder / 'home' if is_guarded else home)

@@ -220,3 +220,15 @@ def test_a_sample_follows_those_that_it_names_unless_they_name_it_too(named: tup
         SITE | {'metadata': {'name': own}, 'spec': {'of': other}} for own, other in zip('abc', named, strict=True)
     ]
     assert ''.join(map(name_of, derived.in_order(samples))) == order
+
+
+def test_a_single_file_may_hold_the_manifests(tmp_path: Path) -> None:
+    write_tree(tmp_path, {'crd.yaml': CRD, 'other.yaml': deployment('sites')})
+    found = read_project(Options(command=['true'], manifests=[tmp_path / 'crd.yaml']))
+    assert [obj['kind'] for obj in found.installation.objects] == ['CustomResourceDefinition']
+
+
+def test_only_files_with_the_suffix_of_a_manifest_are_read(tmp_path: Path) -> None:
+    found = project(tmp_path, {'README.md': 'a: [', 'crds.yaml/site.yaml': CRD, 'operator.yaml': deployment('sites')})
+    assert [obj['kind'] for obj in found.installation.objects] == ['CustomResourceDefinition', 'Deployment']
+    assert found.remarks == ()

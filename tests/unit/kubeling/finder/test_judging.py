@@ -347,3 +347,14 @@ def test_the_log_after_a_restart_lacks_what_each_start_prints() -> None:
     found = tuple(compare(record, [EMPTY], Names()))
     alarm = Alarm(RunPlan(0, ()), Trial(None, '', '', 'alarm'), record, (EMPTY,), found)
     assert finding_of([alarm], Names(), start).log == ('00:13:55 a conflict',)
+
+
+def test_a_note_does_not_fail_a_search() -> None:
+    passed = Trial(FaultKind.CRASH, '', '', 'passed')
+    assert verdict_of([Mock(severity=Severity.NOTE)], [passed], interrupted=False) == (Verdict.PASSED, '')
+
+
+@pytest.mark.parametrize(('faults', 'variations'), [(['not reached', 'not tried'], []), ([], ['refused', 'no effect'])])
+def test_a_search_in_which_nothing_took_effect_is_incomplete(faults, variations) -> None:
+    trials = ([Trial(None, '', '', outcome) for outcome in outcomes] for outcomes in (faults, variations))
+    assert verdict_of((), *trials, interrupted=False) == (Verdict.INCOMPLETE, 'No fault was reached.')
