@@ -94,6 +94,7 @@ def test_the_long_version_has_the_servers_unless_only_the_client_is_asked_for(kc
     monkeypatch.setattr('platform.platform', lambda: 'Linux')  # it would start a process
     both = parse(kctl('version', '-o', form).out.encode())
     assert both['clientVersion'].items() >= {('gitVersion', f'v{KUBERNETES}'), ('kubelingVersion', __version__)}
+    assert kctl('version', '-o', 'json').out.startswith('{\n    "')
     assert both.pop('serverVersion') == json.loads(kctl('get', '--raw', '/version').out)
     assert parse(kctl('version', '--client', '-o', form).out.encode()) == both
 
@@ -101,3 +102,19 @@ def test_the_long_version_has_the_servers_unless_only_the_client_is_asked_for(kc
 def test_a_folder_without_manifests_is_refused(kctl, tmp_path):
     (tmp_path / 'notes.txt').touch()
     assert kctl('apply', '-f', str(tmp_path)).err.startswith(f'error: error reading [{tmp_path}]: recognized file ext')
+
+
+def test_a_revision_is_shown_with_the_cause_of_its_change(space):
+    owner = json.loads(space('create', 'deployment', 'web', '--image=a', '-o', 'json').out)
+    reference = {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'name': 'web', 'uid': owner['metadata']['uid']}
+    metadata = {
+        'name': 'web-1',
+        'labels': {'app': 'web'},
+        'annotations': {'deployment.kubernetes.io/revision': '1', 'kubernetes.io/change-cause': 'the first'},
+        'ownerReferences': [reference | {'controller': True}],
+    }
+    spec = {field: owner['spec'][field] for field in ('selector', 'template')}
+    revision = {'apiVersion': 'apps/v1', 'kind': 'ReplicaSet', 'metadata': metadata, 'spec': spec}
+    assert space('create', '-f', '-', stdin=json.dumps(revision)).code == 0
+    assert 'kubernetes.io/change-cause: the first' in space('rollout', 'history', 'deploy/web', '--revision=1').out
+    assert 'unable to find the specified revision' in space('rollout', 'history', 'deploy/web', '--revision=2').err

@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from kclient.blocking.errors import CommandError, ObjectFailures, error_of_response, kubectl_text
+from kclient.blocking.errors import CommandError, ObjectFailures, Unreachable, error_of_response, kubectl_text
 from kclient.blocking.http import Http
 from kclient.errors import ApiError
 from kclient.kubeconfig import ClientConfig
@@ -73,3 +73,16 @@ def test_a_cause_of_an_invalid_object_has_its_field_if_it_names_one():
     status = {'kind': 'Status', 'reason': 'Invalid', 'details': {'kind': 'Job', 'name': 'a', 'causes': causes}}
     text = kubectl_text(error_of_response(422, json.dumps(status).encode()))
     assert text == 'The Job "a" is invalid: \n* spec.replicas: is negative\n* is too large'
+
+
+def test_a_host_with_other_letters_than_ascii_is_dialled_by_its_idna_name(monkeypatch):
+    def refuse(address, timeout):
+        dialled.add(address)
+        raise ConnectionRefusedError
+
+    dialled = set()
+    monkeypatch.setattr('socket.create_connection', refuse)
+    monkeypatch.setenv('no_proxy', '*')
+    with closing(Http(ClientConfig(('http://bücher.test:1',)), ())) as web, pytest.raises(Unreachable):
+        web.raw('GET', '/')
+    assert dialled == {(b'xn--bcher-kva.test', 1)}

@@ -1,4 +1,4 @@
-"""When `kctl backup` refuses to begin, what it reports, and how it reads its passphrase."""
+"""What `kctl backup` and `restore` refuse and report, and how they read a passphrase."""
 
 import io
 import sys
@@ -11,8 +11,9 @@ from kcore.env import Env
 from kctl.main import main
 from kctl.verbs.lib.machines import secret_from
 from kctl.verbs.lib.passphrases import VARIABLE
+from kubeling.cluster.archives.backup.restore import Restored
 from kubeling.cluster.archives.backup.save import Saved
-from kubeling.cluster.directory import supervisors
+from kubeling.cluster.directory import started, supervisors
 from kubeling.cluster.settings.layout import Layout, MachineLayout
 from kubeling.cluster.settings.model import ClusterSettings
 
@@ -94,3 +95,21 @@ def test_a_terminal_is_asked_for_a_secret_without_echo_and_not_on_standard_outpu
     monkeypatch.setattr('click.termui.hidden_prompt_func', hidden)
     assert secret() == 'unseen'
     assert capsys.readouterr() == ('', 'Token: ')
+
+
+def test_a_restore_reports_its_notes_and_makes_its_directory_a_trusted_one(tmp_path, monkeypatch, capsys):
+    async def restore(file, passphrase, data, options, env):
+        Layout(data).save(env)
+        return Restored(Layout(data), notes=['A note.'])
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv(VARIABLE, 'open sesame')
+    monkeypatch.setattr('kubeling.cluster.archives.backup.restore.restore', restore)
+    Path('file').touch()
+    assert main(['restore', 'file', '--in=here']) == 0
+    start = 'Start it with: kctl cluster up --data-dir .kubeling'
+    assert capsys.readouterr().out == f'A note.\nThe cluster is restored, with 0 volumes. {start}\n'
+    assert not started.is_foreign(tmp_path / '.kubeling', ENV)
+    with pytest.raises(SystemExit, match='1'):
+        main(['restore', 'file', '--in=here'])
+    assert 'holds a cluster; add --force' in capsys.readouterr().err

@@ -28,3 +28,15 @@ async def test_a_websocket_reaches_the_server_of_the_kubeconfig_directly_or_thro
         async with gateway.listening(0) as base, browser.ws_connect(f'{base}/api?watch=1', headers=headers) as watch:
             assert await watch.receive_json() == [address, '/prefix/api?watch=1', 'Bearer mine']
         assert proxy.tunnels == ([address] if scheme else [])
+
+
+async def test_a_refused_websocket_keeps_the_servers_status():
+    async def refuse(request):
+        return web.Response(status=403)
+
+    async with RawTestServer(refuse) as server, aiohttp.ClientSession() as browser:
+        gateway = Gateway(ClientConfig((f'http://127.0.0.1:{server.port}',)))
+        async with gateway.listening(0) as base:
+            with pytest.raises(aiohttp.WSServerHandshakeError) as raised:
+                await browser.ws_connect(f'{base}/api', headers={'Authorization': f'Bearer {gateway.token}'})
+    assert raised.value.status == 403

@@ -10,6 +10,7 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from kclient.kubeconfig import ClientConfig
+from kcore.contracts.causes import CAUSE_HEADER
 from kcore.network import switching
 from kctl.verbs.proxy.relay import ApiRelay
 from tests.support.ports import free_port
@@ -96,3 +97,13 @@ async def test_an_upgrade_goes_through_the_proxy_of_the_kubeconfig():
     assert heads[0].startswith(f'CONNECT {server} ')
     assert 'Proxy-Authorization: Basic bWU6d29yZA==' in heads[0]
     assert heads[1].startswith('GET /x ')
+
+
+@WAYS
+async def test_the_cause_of_kctls_own_writes_is_not_passed_on(headers):
+    async def tell(request):
+        return web.Response(status=403, text=request.headers.get(CAUSE_HEADER, 'none'))
+
+    async with RawTestServer(tell) as api, proxied(f'http://127.0.0.1:{api.port}') as (client, ask):
+        client.headers = ((CAUSE_HEADER, 'kctl proxy'),)
+        assert await ask(headers) == (403, 'none')

@@ -3,6 +3,7 @@
 import itertools
 import os
 import random
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,6 +11,7 @@ from kcore.env import Env
 from kctl.main import main
 from kubeling.chaos.cases import draw_cases
 from kubeling.chaos.injector import FaultInjector
+from kubeling.chaos.run import _only_run
 from kubeling.chaos.timeline import Strike, Timeline, Write, longest_gap
 from kubeling.cluster.directory.faults import Fault, FaultFiles, InjectedFault
 from kubeling.cluster.directory.processes import pid_file_content
@@ -81,3 +83,10 @@ def test_a_single_process_and_another_user_are_refused(tmp_path, monkeypatch):
 def test_a_mistake_in_the_flags_is_named(flags, message, tmp_path, capsys):
     assert main(['chaos', 'slow', 'store-1', f'--data-dir={tmp_path}', *flags.split()]) == 1
     assert message in capsys.readouterr().err
+
+
+def test_a_second_run_is_refused_until_the_first_has_ended(tmp_path):
+    injector = SimpleNamespace(files=SimpleNamespace(folder=tmp_path))
+    for _ in range(2):
+        with _only_run(injector), pytest.raises(ClusterError, match='another `kctl chaos run`'), _only_run(injector):
+            pytest.fail('two runs break the cluster at once')

@@ -354,7 +354,10 @@ def test_a_note_does_not_fail_a_search() -> None:
     assert verdict_of([Mock(severity=Severity.NOTE)], [passed], interrupted=False) == (Verdict.PASSED, '')
 
 
-@pytest.mark.parametrize(('faults', 'variations'), [(['not reached', 'not tried'], []), ([], ['refused', 'no effect'])])
+@pytest.mark.parametrize(
+    ('faults', 'variations'),
+    [(['not reached', 'not tried'], []), (['not reached'], ['passed']), ([], ['refused', 'no effect'])],
+)
 def test_a_search_in_which_nothing_took_effect_is_incomplete(faults, variations) -> None:
     trials = ([Trial(None, '', '', outcome) for outcome in outcomes] for outcomes in (faults, variations))
     assert verdict_of((), *trials, interrupted=False) == (Verdict.INCOMPLETE, 'No fault was reached.')
