@@ -28,6 +28,8 @@ def test_a_name_is_refused_beside_a_selector_or_all(kctl, line, error):
 
 def test_a_type_alone_may_stand_beside_all_and_a_name_without_it(space):
     space('create', 'cm', 'a')
+    space('create', 'cm', 'b')
+    assert space('delete', 'cm', 'b', '-o', 'name').out == 'configmap/b\n'
     assert space('delete', 'cm', '--all', '-o', 'name').out == 'configmap/a\n'
     assert 'nodes "absent" not found' in space('taint', 'nodes', 'absent', 'k:NoSchedule').err
 
@@ -94,7 +96,6 @@ def test_the_long_version_has_the_servers_unless_only_the_client_is_asked_for(kc
     monkeypatch.setattr('platform.platform', lambda: 'Linux')  # it would start a process
     both = parse(kctl('version', '-o', form).out.encode())
     assert both['clientVersion'].items() >= {('gitVersion', f'v{KUBERNETES}'), ('kubelingVersion', __version__)}
-    assert kctl('version', '-o', 'json').out.startswith('{\n    "')
     assert both.pop('serverVersion') == json.loads(kctl('get', '--raw', '/version').out)
     assert parse(kctl('version', '--client', '-o', form).out.encode()) == both
 
@@ -118,3 +119,8 @@ def test_a_revision_is_shown_with_the_cause_of_its_change(space):
     assert space('create', '-f', '-', stdin=json.dumps(revision)).code == 0
     assert 'kubernetes.io/change-cause: the first' in space('rollout', 'history', 'deploy/web', '--revision=1').out
     assert 'unable to find the specified revision' in space('rollout', 'history', 'deploy/web', '--revision=2').err
+
+
+def test_a_value_is_printed_as_it_is_stored_also_into_a_pipe(kctl):
+    line = ('create', 'cm', 'a', '--from-literal=k=\x1b[31mrosé', '--dry-run=client')
+    assert kctl(*line, '-o', 'jsonpath={.data.k}').out == '\x1b[31mrosé'

@@ -34,3 +34,9 @@ def test_an_unknown_name_is_an_error_that_names_the_group_only_if_one_was_given(
     with pytest.raises(CommandError) as raised:
         CATALOG.find(name)
     assert str(raised.value) == f"the server doesn't have a resource {complaint}"
+
+
+def test_a_manifest_needs_both_its_kind_and_its_version_to_be_served():
+    assert CATALOG.find_kind('toys/v1', 'PaperKite').resource.api_version == 'toys/v1'
+    assert CATALOG.find_kind('toys/v2', 'PaperKite') is None
+    assert CATALOG.find_kind('toys/v1', 'Kite') is None

@@ -111,3 +111,17 @@ def test_a_directory_is_read_whole_or_not_at_all(tmp_path, broken):
 
 def test_empty_documents_are_skipped():
     assert [obj['kind'] for obj in parsed(f'---\n# nothing\n---\nnull\n---\n{HEAD}---\n')] == ['ConfigMap']
+
+
+def test_a_name_is_a_pattern_only_if_no_file_has_it_and_a_link_to_a_directory_is_not_entered(tmp_path):
+    def sources(name):
+        return [PurePosixPath(each.source).name for each in manifests.read([str(tmp_path / name)], recursive=True)]
+
+    for name in ('a.yaml', 'b.yaml', '[a].yaml'):
+        (tmp_path / name).write_text(HEAD)
+    (tmp_path / 'loop').symlink_to('.')
+    assert sources('[a].yaml') == ['[a].yaml']
+    assert sources('[ab].yaml') == ['a.yaml', 'b.yaml']
+    assert sources('.') == ['[a].yaml', 'a.yaml', 'b.yaml']
+    with pytest.raises(CommandError, match=r'^the path ".*c\*" does not exist$'):
+        sources('c*')

@@ -86,3 +86,28 @@ def test_a_host_with_other_letters_than_ascii_is_dialled_by_its_idna_name(monkey
     with closing(Http(ClientConfig(('http://bücher.test:1',)), ())) as web, pytest.raises(Unreachable):
         web.raw('GET', '/')
     assert dialled == {(b'xn--bcher-kva.test', 1)}
+
+
+@pytest.mark.parametrize(
+    ('code', 'status', 'text'),
+    [
+        (401, {}, 'error: You must be logged in to the server (Unauthorized)'),
+        (422, {'reason': 'Invalid'}, 'The request is invalid: no'),
+        (422, {'reason': 'Invalid', 'details': {'kind': 'Job'}}, 'The Job "" is invalid: no'),
+        (
+            422,
+            {'reason': 'Invalid', 'details': {'causes': [{'field': 'a', 'message': 'b'}]}},
+            'The request is invalid: a: b',
+        ),
+    ],
+)
+def test_a_refusal_has_the_words_of_kubectl(code, status, text):
+    body = json.dumps({'kind': 'Status', 'message': 'no', **status}).encode()
+    assert kubectl_text(error_of_response(code, body)) == text
+
+
+def test_the_first_note_that_is_not_empty_says_what_the_command_did():
+    error = error_of_response(403, b'no')
+    for note in ('', 'error when creating "a.yaml"', 'later'):
+        error.add_note(note)
+    assert kubectl_text(error) == 'Error from server (Forbidden): error when creating "a.yaml": no'

@@ -56,3 +56,22 @@ def test_a_wait_says_whether_another_descriptor_is_readable(ends):
         assert not client.wait(other.fileno())
         writer.sendall(b'key')
         assert client.wait(other.fileno())
+
+
+def test_nothing_arrives_or_is_sent_after_the_servers_closing_frame(ends):
+    client, server = ends
+    server.sendall(b'\x82\1a' + b'\x88\0' + b'\x82\1b')
+    assert [*client.arrived()] == [b'a']
+    assert not client.is_open
+    client.send(b'late')
+    client.close()
+    assert server.recv(100) == b''
+
+
+def test_endless_output_is_read_in_turns_without_a_wait_between_them(ends, monkeypatch):
+    client, server = ends
+    monkeypatch.setattr('kclient.blocking.websocket.TURN_BYTES', 3)
+    server.sendall(b'\x82\1a' + b'\x82\1b')
+    for message in (b'a', b'b'):
+        assert [*client.arrived()] == [message]
+        assert not client.wait()

@@ -9,6 +9,7 @@ import pytest
 
 from kcore.env import Env, RealClock
 from kctl.main import main
+from kctl.verbs.lib.forwarding import CONTAINER_VARIABLE
 from kubeling.cluster.container.record import Container
 from kubeling.cluster.directory import known, supervisors
 from kubeling.cluster.directory.claims import claim_of
@@ -154,3 +155,15 @@ def test_a_default_directory_that_the_user_has_not_started_must_be_named(machine
     assert machine.stopped == []
     assert main(['cluster', 'down', '--data-dir=.kubeling']) == 0
     assert machine.stopped == ['.kubeling']
+
+
+def test_a_command_inside_the_clusters_container_trusts_the_directory_that_was_chosen_outside(machine, monkeypatch):
+    monkeypatch.setenv(CONTAINER_VARIABLE, str(machine.cluster('.kubeling')))
+    assert main(['cluster', 'down']) == 0
+    assert machine.stopped == ['.kubeling']
+
+
+@pytest.mark.usefixtures('machine')
+def test_the_usage_explains_the_directory(capsys):
+    assert main(['cluster', 'down', '--help']) == 0
+    assert "The cluster's data, certificates and logs." in ' '.join(capsys.readouterr().out.split())

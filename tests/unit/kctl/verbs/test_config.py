@@ -103,3 +103,7 @@ def test_a_file_that_may_not_be_written_is_not_replaced(monkeypatch, capsys):
     monkeypatch.setattr('os.access', lambda path, mode, **_: Path(path).name != 'first')  # root may write any file
     assert (config('set-context one -n x'), Path('first').read_bytes()) == (1, before)
     assert capsys.readouterr().err.endswith('first cannot be written: permission denied\n')
+
+
+def test_a_change_of_another_file_than_a_clusters_own_gets_no_warning(capsys):
+    assert (config('set-context new'), capsys.readouterr().err) == (0, '')

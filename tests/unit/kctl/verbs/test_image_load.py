@@ -90,3 +90,8 @@ def test_a_node_that_refuses_the_image_fails_the_command(api, monkeypatch, capfd
     monkeypatch.setattr(api, 'lines', lambda *_, **__: [b'{"error": "the disk is full"}'])
     assert load(monkeypatch, 'app:1', is_terminal=True) == 1
     assert 'the disk is full' in capfd.readouterr().err
+
+
+def test_several_images_are_loaded_at_once(api, monkeypatch):
+    assert load(monkeypatch, 'app:1 app:1', is_terminal=True) == 0
+    assert api.loaded == [(['docker.io/library/app:1'], CONFIG)] * 2

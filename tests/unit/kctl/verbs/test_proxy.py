@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import asynccontextmanager, closing
+from functools import partial
 from types import SimpleNamespace
 
 import aiohttp
@@ -107,3 +108,17 @@ async def test_the_cause_of_kctls_own_writes_is_not_passed_on(headers):
     async with RawTestServer(tell) as api, proxied(f'http://127.0.0.1:{api.port}') as (client, ask):
         client.headers = ((CAUSE_HEADER, 'kctl proxy'),)
         assert await ask(headers) == (403, 'none')
+
+
+async def test_an_answer_keeps_its_headers_apart_from_those_of_one_connection():
+    async def answer(request):
+        return web.Response(headers={'Warning': '299 - "old"', 'Keep-Alive': 'timeout=5'})
+
+    async with RawTestServer(answer) as api:
+        config = ClientConfig((f'http://127.0.0.1:{api.port}',))
+        relay = ApiRelay(
+            SimpleNamespace(config=config, server=config.servers[0], headers=()), appends_server_path=False
+        )
+        proxy = RawTestServer(partial(relay.forward, target='/x'))
+        async with relay.connections(), proxy, aiohttp.request('GET', proxy.make_url('/x')) as relayed:
+            assert (relayed.headers['Warning'], relayed.headers.get('Keep-Alive')) == ('299 - "old"', None)

@@ -85,3 +85,12 @@ def test_a_local_kubeconfig_is_refused_until_the_user_has_started_its_cluster(no
     started.add(data, Env.real())
     assert Session(is_quiet=True).kubeconfig_files() == [Path('.kubeling/kubeconfig')]
     assert capsys.readouterr().err == ''
+
+
+@pytest.mark.parametrize(('chosen', 'taken'), [('.kubeling/kubeconfig', '.kubeling/kubeconfig'), ('', 'config')])
+def test_the_kubeconfig_that_kubectl_would_take_too_is_not_named(nowhere, monkeypatch, capsys, *, chosen, taken):
+    write_kubeconfig(nowhere / '.kube/config', 'https://127.0.0.1:2')
+    monkeypatch.setenv('KUBECONFIG', chosen)
+    [file] = Session().kubeconfig_files()
+    assert file.match(taken)
+    assert capsys.readouterr().err == ''

@@ -202,3 +202,9 @@ def test_the_verdict_says_which_fields_and_steps_were_tried():
     assert 'delete a pod: not tried (it has none)' in shown
     assert re.search(r'passed: +site.spec.size\n +not tried: +site.spec.tls\n', shown), shown
     assert shown.endswith('Fields tried: 1; not tried: 1. No fault was tried.')
+
+
+def test_junit_groups_the_trials_by_their_kind_of_fault() -> None:
+    trials = (replace(UNREACHED, kind=FaultKind.CRASH), replace(UNREACHED, kind=None))
+    suite = parsed(Report(replace(RESULT, findings=(), trials=trials)))
+    assert [case.get('classname') for case in suite.iter('testcase')] == ['search', 'faults.crash', 'faults.none']
