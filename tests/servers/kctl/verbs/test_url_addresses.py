@@ -132,7 +132,8 @@ def test_another_kind_has_no_url(kctl):
 
 
 @pytest.mark.parametrize('where', ['elsewhere', 'deleted', 'not on Linux', 'in a container', 'without nodes'])
-def test_only_a_cluster_with_pods_on_this_machine_has_urls(machine, kctl, monkeypatch, where):
+def test_only_a_cluster_with_pods_on_this_machine_has_urls(machine, space, monkeypatch, where):
+    service(space)
     data = machine.layout.data
     changes = {
         'elsewhere': lambda: monkeypatch.setattr('kctl.verbs.url.data_of', lambda *_: None),
@@ -142,7 +143,7 @@ def test_only_a_cluster_with_pods_on_this_machine_has_urls(machine, kctl, monkey
         'without nodes': lambda: Layout(data, ClusterSettings(nodes=0)).save(Env.real()),
     }
     changes[where]()
-    assert kctl('url', 'kubernetes').err == NO_NODE
+    assert space('url', 'web').err == NO_NODE
 
 
 @pytest.fixture
