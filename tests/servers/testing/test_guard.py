@@ -2,11 +2,13 @@
 
 import asyncio
 import contextlib
+import functools
 import os
 import shlex
 import socket
 import ssl
 import sys
+from multiprocessing import popen_spawn_posix
 
 import httpx
 import pytest
@@ -17,6 +19,7 @@ from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from kubeling.guard.discovery import find_own_cluster
 from kubeling.guard.own import Endpoint, OwnCluster
+from kubeling.guard.variables import with_guard
 from kubeling.testing import Cluster, UsageError, guarding
 from tests.support.testing.own_cluster import recording, write_kubeconfig
 
@@ -202,3 +205,71 @@ def test_the_guard_leaves_the_environment_and_the_import_path_as_they_were(home,
     with guarding.guarded():
         assert os.environ['PYTHONPATH'].endswith('/guard/startup:mine')
     assert (dict(os.environ), sys.path) == before
+
+
+@pytest.fixture
+def connect():
+    """Opens a connection to a new server."""
+    with contextlib.ExitStack() as sockets:
+
+        def connect():
+            server = sockets.enter_context(socket.create_server(('127.0.0.1', 0)))
+            return sockets.enter_context(socket.create_connection(server.getsockname()))
+
+        yield connect
+
+
+def is_open(connection):
+    try:
+        return connection.recv(1, socket.MSG_DONTWAIT) != b''
+    except BlockingIOError:
+        return True
+
+
+def test_kept_connections_are_cut_if_they_may_lead_to_the_cluster_and_not_to_a_test_cluster(home, connect, tmp_path):
+    kept = {name: connect() for name in ('own', 'named', 'test', 'other')}
+    ports = {name: connection.getpeername()[1] for name, connection in kept.items()}
+    home(f'https://127.0.0.1:{ports["own"]}', f'https://{NAME}:{ports["named"]}', f'https://{NAME}:{ports["test"]}')
+    with guarding.guarded(write_kubeconfig(tmp_path / 'test', f'https://127.0.0.1:{ports["test"]}')):
+        assert [name for name, connection in kept.items() if is_open(connection)] == ['test', 'other']
+
+
+def test_a_connection_that_was_allowed_is_cut_at_the_end_of_the_permission(home):
+    with socket.create_server(('127.0.0.1', 0)) as own, socket.socket() as connection:
+        home(f'https://127.0.0.1:{own.getsockname()[1]}')
+        with guarding.guarded():
+            with guarding.own_cluster_allowed():
+                connection.connect(own.getsockname())
+                assert is_open(connection)
+            assert not is_open(connection)
+
+
+def test_an_interrupt_is_not_replaced_by_a_refusal_which_is_raised_later(home):
+    home(f'https://{NAME}')
+    with guarding.guarded(), pytest.raises(UsageError):
+        sys.audit('socket.getaddrinfo', NAME, 443)
+    guarding.raise_refusals(KeyboardInterrupt())
+    with pytest.raises(UsageError, match=f'a connection to {NAME}:443'):
+        guarding.raise_refusals(ValueError())
+
+
+def test_a_worker_is_spawned_under_the_guard_and_forked_from_the_server_without_it(home, monkeypatch):
+    home(f'https://{NAME}')
+    monkeypatch.setattr(popen_spawn_posix, 'Popen', lambda worker: f'spawned {worker}')
+    start = functools.partial(guarding._start_worker, lambda worker: f'forked {worker}')
+    with guarding.guarded():
+        assert start('a') == 'spawned a'
+    assert start('b') == 'forked b'
+
+
+def test_the_guard_that_a_parent_has_given_this_process_outlasts_a_block(home, monkeypatch):
+    home(f'https://{NAME}')
+    guarding._hooks()  # which notes what this process has really inherited
+    of_parent = with_guard({}, OwnCluster({Endpoint('parent.invalid', 443): 'the parent'}, frozenset()))
+    for name, value in of_parent.items():
+        monkeypatch.setenv(name, value)
+    inherited = guarding._inherited.__wrapped__()
+    monkeypatch.setattr(guarding, '_inherited', lambda: inherited)
+    with guarding.guarded():
+        assert set(guarding.own_cluster().servers) == {(NAME, 443), ('parent.invalid', 443)}
+    assert {name: os.environ.get(name) for name in of_parent} == of_parent

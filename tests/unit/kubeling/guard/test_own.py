@@ -1,8 +1,11 @@
 """Which kubeconfigs and environments lead to the user's own cluster."""
 
+import json
+
 import pytest
 
 from kubeling.guard.discovery import find_own_cluster
+from kubeling.guard.own import Endpoint, OwnCluster
 from tests.support.testing.own_cluster import write_kubeconfig
 
 WORK = 'https://work.invalid'
@@ -40,3 +43,58 @@ def test_another_kubeconfig_leads_to_the_cluster_only_if_it_has_one_of_its_serve
     other = str(write_kubeconfig(tmp_path / 'other', *servers))
     assert own.is_default_in(home | {'KUBECONFIG': other}) == is_copy
     assert own.named_by(['kubectl', '--kubeconfig', other], home) == (f'the kubeconfig {other}' if is_copy else '')
+
+
+@pytest.mark.parametrize(
+    ('server', 'servers'),
+    [
+        (f'{WORK}:6443', {('work.invalid', 6443), ('inner.invalid', 6443)}),
+        ('https://127.0.0.1:6443', {('localhost', 6443)}),
+    ],
+)
+def test_the_tls_name_of_a_server_counts_only_if_that_is_on_another_machine(tmp_path, server, servers):
+    file = tmp_path / 'config'
+    file.write_text(json.dumps({'clusters': [{'cluster': {'server': server, 'tls-server-name': 'inner.invalid'}}]}))
+    assert set(find_own_cluster({'HOME': str(tmp_path), 'KUBECONFIG': str(file)}).servers) == servers
+
+
+@pytest.mark.parametrize('role', ['server', 'proxy'])
+@pytest.mark.parametrize(
+    ('host', 'peer', 'may_lead_there'),
+    [
+        ('work.invalid', ('127.0.0.9', 6443), True),
+        ('work.invalid', ('127.0.0.9', 6444), False),
+        ('127.0.0.2', ('127.0.0.2', 6443), True),
+        ('127.0.0.2', ('127.0.0.2', 6444), False),
+        ('127.0.0.2', ('127.0.0.9', 6443), False),
+        ('localhost', ('127.0.0.9', 6443), False),
+        ('2001:db8::1', ('127.0.0.9', 6443), False),
+    ],
+)
+def test_a_name_may_be_behind_any_address_with_its_port_and_an_address_only_behind_itself(
+    role, host, peer, may_lead_there
+):
+    endpoint = Endpoint(host, 6443)
+    servers = {endpoint: 'the file'} if role == 'server' else {}
+    own = OwnCluster(servers, frozenset(), '', frozenset([endpoint] if role == 'proxy' else []))
+    assert own.may_be_behind(Endpoint(*peer)) == may_lead_there
+
+
+@pytest.mark.parametrize(('file', 'named'), [('.kube/config', 'the default kubeconfig'), ('elsewhere', '')])
+def test_dropping_the_variable_is_refused_only_if_the_default_kubeconfig_has_the_cluster(tmp_path, file, named):
+    environment = {'HOME': str(tmp_path), 'KUBECONFIG': str(write_kubeconfig(tmp_path / file, WORK))}
+    assert find_own_cluster(environment).named_by(['env', '-u', 'KUBECONFIG', 'kubectl'], environment) == named
+
+
+@pytest.mark.parametrize(
+    ('line', 'is_refused'),
+    [
+        (f"cat <<END\nit's\nEND\ncurl {WORK}", True),
+        (f'sh -c "curl \'{WORK}\'"', True),
+        ('echo kubeconfig\N{NO-BREAK SPACE}file', False),
+    ],
+)
+def test_a_shell_line_is_read_through_its_quotes_also_if_they_are_not_closed(tmp_path, line, is_refused):
+    own = OwnCluster({Endpoint('work.invalid', 443): 'the file'}, frozenset())
+    named = own.named_by(['sh', '-c', line], {'HOME': str(tmp_path)})
+    assert named == ('work.invalid:443, which the file names' if is_refused else '')
