@@ -11,6 +11,7 @@ import time
 import psutil
 import pytest
 
+from kstore.errors import LeaseNotFound
 from kubeling.cluster.directory.processes import wait_for_exit
 from kubeling.store import (
     Env,
@@ -142,14 +143,16 @@ async def test_the_end_of_a_lease_and_a_compaction_pass_but_other_writers_must_b
         lease = await client.lease_grant(60)
         await client.put(b'/leased', b'', lease=lease)
         await client.lease_revoke(lease)
+        with pytest.raises(LeaseNotFound):
+            await client.put(b'/late', b'', lease=lease)
         await client.compact((await client.put(b'/a', b'1')).revision)
         (await client.range(b'/', b'0')).kvs.clear()  # the history has its own copy
-        assert await store.check() == 3
+        assert await store.check() == 4
         async with StoreClient(store.endpoints, Env.real(), **PATIENT) as other:
             await other.put(b'/a', b'2')
         with pytest.raises(NotLinearizable, match=r'(?s)explains revision 5.*other_writers=True'):
             await store.check()
-        assert await store.check(other_writers=True) == 3
+        assert await store.check(other_writers=True) == 4
 
 
 def test_mistakes_are_refused_with_their_cause(tmp_path):

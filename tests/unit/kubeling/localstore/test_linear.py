@@ -8,7 +8,18 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from kstore.errors import LeaseNotFound, NoSpace
-from kstore.model import CasReply, DeleteReply, Do, GetReply, KeyValue, RangeReply, TxnReply, WriteReply
+from kstore.model import (
+    CasReply,
+    DeleteReply,
+    Do,
+    GetReply,
+    KeyValue,
+    RangeReply,
+    SortOrder,
+    SortTarget,
+    TxnReply,
+    WriteReply,
+)
 from kubeling.localstore import linear
 from kubeling.localstore.history import NEVER, Operation
 from kubeling.localstore.model import Versions
@@ -45,6 +56,12 @@ UNKNOWN = op(1, NEVER, 'put', A, b'1')
 BOTH = op(1, 2, 'txn', [], [[Do.PUT, A, b'1'], [Do.PUT, B, b'1']], result=TxnReply(2, True, [WriteReply(2)] * 2))
 WON = op(1, 4, 'cas', A, 0, b'1', result=CasReply(2, True, None))
 
+
+def sorted_range(kvs: list[KeyValue], *, more: bool) -> Operation:
+    order = SortTarget.KEY, SortOrder.DESCEND
+    return op(3, 4, 'range', A, b'c', result=RangeReply(2, 2, more, kvs), sort=order)
+
+
 GOOD = {
     'nothing happened': ([], []),
     'one after the other': ([ONE], [put(1, 2, b'1', 2), get(3, 4, 2, ONE)]),
@@ -70,6 +87,9 @@ GOOD = {
     'a put on a lease that has ended is refused': (
         [], [op(0, 2, 'end', 7, 1), op(3, 4, 'put', A, b'1', lease=7, result=LeaseNotFound('gone'))],
     ),
+    'a revocation ends its lease': ([], [op(1, 4, 'lease_revoke', 7), op(2, 3, 'end', 7, 1)]),
+    'a sorted range may be whole': ([[ONE, OTHER]], [BOTH, sorted_range([OTHER, ONE], more=False)]),
+    'a sorted range may end early if it says so': ([[ONE, OTHER]], [BOTH, sorted_range([OTHER], more=True)]),
     'a transaction writes at one revision': ([[ONE, OTHER]], [BOTH, get(3, 4, 2, ONE), get(5, 6, 2, OTHER, B)]),
     'a serializable read may be stale': ([ONE], [put(1, 2, b'1', 2), get(3, 4, 1, None, serializable=True)]),
     'a read of the past': ([ONE, TWO], [put(1, 2, b'1', 2), put(3, 4, b'2', 3), get(5, 6, 3, ONE, revision=2)]),
@@ -103,6 +123,14 @@ BAD = {
     'a transaction applied in half': ('a lost write', [ONE], [BOTH]),
     'a range without one of its keys': (
         'a wrong result', [[ONE, OTHER]], [BOTH, op(3, 4, 'range', A, b'c', result=RangeReply(2, 2, False, [ONE]))],
+    ),
+    'a sorted range that hides its early end': (
+        'a wrong result', [[ONE, OTHER]], [BOTH, sorted_range([OTHER], more=False)],
+    ),
+    'a sorted range without its first key': ('a wrong result', [[ONE, OTHER]], [BOTH, sorted_range([ONE], more=True)]),
+    'a sorted range without any key': ('a wrong result', [[ONE, OTHER]], [BOTH, sorted_range([], more=True)]),
+    'an unsorted range that ends early': (
+        'a wrong result', [[ONE, OTHER]], [BOTH, op(3, 4, 'range', A, b'c', result=RangeReply(2, 2, True, [ONE]))],
     ),
     'a key that outlives its lease': (
         'a wrong result', [LEASED, A], [put(1, 2, b'1', 2, lease=7), op(0, 5, 'end', 7, 3), get(6, 7, 3, LEASED)],
@@ -141,6 +169,8 @@ def test_only_the_deletion_of_all_its_keys_can_be_the_end_of_a_lease() -> None:
     assert store(both, [A, B]).may_end_a_lease(3)
     assert not store(both, A).may_end_a_lease(3)
     assert not store(ONE, A).may_end_a_lease(3)
+    assert not store(LEASED, B).may_end_a_lease(3)
+    assert not store(LEASED, TWO).may_end_a_lease(3)
 
 
 def test_a_stale_read_after_many_concurrent_calls_is_found_in_few_steps(monkeypatch) -> None:
@@ -156,6 +186,33 @@ def test_a_stale_read_after_many_concurrent_calls_is_found_in_few_steps(monkeypa
     with pytest.raises(linear.NotLinearizable, match='a stale read'):
         linear.check(ops, store(*kvs))
     assert len(steps) < 3 * len(ops)
+
+
+def one_revision_too_many(writes: int) -> tuple[list[Operation], Versions]:
+    """Different writes without a response, of which each can have made each revision."""
+    kvs = [KeyValue(A, b'1', 2, n + 2, n + 1, 0) for n in range(writes + 1)]
+    ops = [op(n, NEVER, 'txn', [], [[Do.PUT, A, b'1']], [[Do.PUT, B, bytes(n)]]) for n in range(writes)]
+    return [*ops, get(100, 101, writes + 2, kvs[-1])], store(*kvs)
+
+
+def test_writes_without_a_response_are_tried_in_each_selection_but_not_in_each_order(monkeypatch) -> None:
+    steps = []
+    step = linear.step
+    monkeypatch.setattr(linear, 'step', lambda *arguments: steps.append(1) or step(*arguments))
+    with pytest.raises(linear.Unexplained, match='explains revision 8'):
+        linear.check(*one_revision_too_many(6))
+    assert len(steps) < 720
+
+
+@pytest.mark.parametrize(
+    ('limit', 'error', 'text'),
+    [(4, linear.Unexplained, 'explains revision 5'), (3, linear.Undecided, '3 writes without a response')],
+)
+def test_a_search_beyond_the_limit_is_undecided(monkeypatch, limit, error, text) -> None:
+    """Three writes leave a choice in four configurations: at first, and after each single write."""
+    monkeypatch.setattr(linear, 'CONFIGURATIONS_MAX', limit)
+    with pytest.raises(error, match=text):
+        linear.check(*one_revision_too_many(3))
 
 
 def is_accepted(ops: list[Operation], versions: Versions) -> bool:
