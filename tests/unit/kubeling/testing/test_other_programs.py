@@ -1,6 +1,8 @@
 """Which connections count as leading to another program. The machine's tables are made up, and nothing is sent."""
 
+import errno
 import os
+import re
 import socket
 import sys
 from types import SimpleNamespace
@@ -101,3 +103,73 @@ def test_another_program_is_refused_only_at_the_addresses_of_clusters(is_refused
 )
 def test_a_connection_is_refused_only_if_a_program_outside_the_test_would_answer(is_refused, servers, is_other):
     assert is_refused(POD, servers) == is_other
+
+
+@pytest.fixture
+def table(monkeypatch):
+    """The machine's sockets, with every port taken. `add(local, pid, remote)` adds one."""
+    rows = []
+    monkeypatch.setattr(other_programs, '_refusals', {})
+    monkeypatch.setattr(other_programs, 'bind_error', lambda *_: errno.EADDRINUSE)
+    monkeypatch.setattr(psutil, 'net_connections', lambda _: rows)
+    monkeypatch.setattr(psutil, 'Process', Process)
+    return lambda local, pid, remote=(): rows.append(SimpleNamespace(laddr=local, raddr=remote, pid=pid))
+
+
+def is_let_through(address, kind=socket.SOCK_STREAM):
+    with other_programs.refused():
+        try:
+            other_programs._audit('socket.connect', (SimpleNamespace(type=kind), address))
+        except ConnectionRefusedError:
+            return False
+    return True
+
+
+def test_only_a_server_at_the_same_port_counts(table):
+    table((), None)
+    table(Address(ANY, 80), STRANGER)
+    table(Address(POD, 80), STRANGER, Address('127.0.0.1', 40000))  # a connection that the stranger has accepted
+    assert {port: is_let_through((POD, port)) for port in (80, 81)} == {80: False, 81: True}
+
+
+@pytest.mark.parametrize(('error', 'is_free'), [(0, True), (errno.EACCES, False)])
+def test_the_table_counts_only_if_the_port_cannot_be_bound(table, monkeypatch, error, is_free):
+    table(Address(ANY, 80), STRANGER)
+    monkeypatch.setattr(other_programs, 'bind_error', lambda *_: error)
+    assert is_let_through((POD, 80)) == is_free
+
+
+@pytest.mark.parametrize(
+    ('address', 'kind'),
+    [
+        ((POD, 80), socket.SOCK_RAW),
+        (None, socket.SOCK_STREAM),  # sendmsg on a connected socket
+        ('/run/socket', socket.SOCK_STREAM),
+        ((0, 80), socket.SOCK_DGRAM),  # netlink
+    ],
+)
+def test_what_is_not_tcp_or_udp_to_an_address_is_let_through(table, address, kind):
+    table(Address(ANY, 80), STRANGER)
+    assert is_let_through(address, kind)
+
+
+def test_uvloop_is_refused_only_during_the_block(table, monkeypatch):
+    class Loop:
+        def create_connection(self, _factory, host, port):
+            return host, port
+
+    monkeypatch.setitem(sys.modules, 'uvloop', SimpleNamespace(Loop=Loop))
+    table(Address(ANY, 80), STRANGER)
+    with other_programs.refused(), pytest.raises(ConnectionRefusedError):
+        Loop().create_connection(None, POD, 80)
+    assert Loop().create_connection(None, POD, 80) == (POD, 80)
+
+
+@pytest.mark.parametrize(('origin', 'suffix'), [('test_db.py:3', ', at test_db.py:3'), ('', '')])
+def test_all_connections_are_refused_and_the_first_twenty_are_reported(table, monkeypatch, origin, suffix):
+    monkeypatch.setattr(other_programs, 'users_line', lambda _: origin)
+    table(Address(ANY, 80), STRANGER)
+    assert [is_let_through((f'127.64.0.{n}', 80)) for n in range(22)] == [False] * 22
+    with pytest.raises(UsageError) as raised:
+        other_programs.raise_refusals(None)
+    assert re.findall(r'a connection to (.*)', str(raised.value)) == [f'127.64.0.{n}:80{suffix}' for n in range(20)]
