@@ -18,7 +18,7 @@ from kcore.env import Env
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
 from kubeling.guard.discovery import find_own_cluster
-from kubeling.guard.own import Endpoint, OwnCluster
+from kubeling.guard.own import GUARD_VARIABLE, Endpoint, OwnCluster
 from kubeling.guard.variables import with_guard
 from kubeling.testing import Cluster, UsageError, guarding
 from tests.support.testing.own_cluster import recording, write_kubeconfig
@@ -273,3 +273,21 @@ def test_the_guard_that_a_parent_has_given_this_process_outlasts_a_block(home, m
     with guarding.guarded():
         assert set(guarding.own_cluster().servers) == {(NAME, 443), ('parent.invalid', 443)}
     assert {name: os.environ.get(name) for name in of_parent} == of_parent
+
+
+def test_the_server_of_a_test_cluster_is_exempt_also_if_the_users_kubeconfig_has_it(home, tmp_path):
+    server = 'https://127.0.0.1:6443'
+    home(f'https://{NAME}', server)
+    with guarding.guarded():
+        with guarding.guarded(write_kubeconfig(tmp_path / 'test', server)):
+            assert set(guarding.own_cluster().servers) == {(NAME, 443)}
+        assert set(guarding.own_cluster().servers) == {(NAME, 443), ('localhost', 6443)}
+
+
+def test_a_new_process_gets_the_guard_and_the_test_cluster_in_place_of_the_users(home, tmp_path):
+    home(f'https://{NAME}')
+    kubeconfig = write_kubeconfig(tmp_path / 'test', 'https://test.invalid')
+    with guarding.guarded(kubeconfig):
+        environment = guarding._current().make_harmless({'HOME': str(tmp_path)})
+    assert environment['KUBECONFIG'] == str(kubeconfig)
+    assert set(OwnCluster.from_json(environment[GUARD_VARIABLE]).servers) == {(NAME, 443)}

@@ -6,6 +6,7 @@ import pytest
 
 from kubeling.guard.discovery import find_own_cluster
 from kubeling.guard.own import Endpoint, OwnCluster
+from kubeling.guard.variables import with_guard, without_guard
 from tests.support.testing.own_cluster import write_kubeconfig
 
 WORK = 'https://work.invalid'
@@ -50,6 +51,7 @@ def test_another_kubeconfig_leads_to_the_cluster_only_if_it_has_one_of_its_serve
     [
         (f'{WORK}:6443', {('work.invalid', 6443), ('inner.invalid', 6443)}),
         ('https://127.0.0.1:6443', {('localhost', 6443)}),
+        (f'{WORK}:port', set()),
     ],
 )
 def test_the_tls_name_of_a_server_counts_only_if_that_is_on_another_machine(tmp_path, server, servers):
@@ -91,6 +93,7 @@ def test_dropping_the_variable_is_refused_only_if_the_default_kubeconfig_has_the
     [
         (f"cat <<END\nit's\nEND\ncurl {WORK}", True),
         (f'sh -c "curl \'{WORK}\'"', True),
+        (f'(curl {WORK});echo', True),
         ('echo kubeconfig\N{NO-BREAK SPACE}file', False),
     ],
 )
@@ -98,3 +101,26 @@ def test_a_shell_line_is_read_through_its_quotes_also_if_they_are_not_closed(tmp
     own = OwnCluster({Endpoint('work.invalid', 443): 'the file'}, frozenset())
     named = own.named_by(['sh', '-c', line], {'HOME': str(tmp_path)})
     assert named == ('work.invalid:443, which the file names' if is_refused else '')
+
+
+@pytest.mark.parametrize(
+    ('server', 'proxy', 'proxies'),
+    [
+        (WORK, 'http://file.invalid:3128', {('file.invalid', 3128), ('lower.invalid', 80), ('upper.invalid', 1080)}),
+        ('https://127.0.0.1:6443', None, set()),
+    ],
+)
+def test_the_proxies_of_the_environment_count_only_for_a_server_on_another_machine(tmp_path, server, proxy, proxies):
+    file = tmp_path / 'config'
+    clusters = [{'server': server, 'proxy-url': proxy}, {'server': server}]
+    file.write_text(json.dumps({'clusters': [{'cluster': cluster} for cluster in clusters]}))
+    variables = {'https_proxy': 'http://lower.invalid', 'ALL_PROXY': 'socks5://upper.invalid'}
+    own = find_own_cluster({'HOME': str(tmp_path), 'KUBECONFIG': str(file), **variables})
+    assert own.proxies == proxies
+    assert [str(one) for one in own.servers] == ['work.invalid:443' if proxy else 'localhost:6443']
+
+
+@pytest.mark.parametrize('environment', [{'A': '1'}, {'PYTHONPATH': 'mine:yours'}])
+def test_an_environment_is_as_before_when_the_guard_is_taken_out(environment):
+    assert without_guard(with_guard(environment, OwnCluster({}, frozenset()))) == environment
+    assert without_guard(environment) == environment

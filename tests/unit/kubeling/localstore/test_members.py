@@ -67,7 +67,7 @@ def test_a_power_cut_leaves_a_synced_file_as_it_is(tmp_path, zeros_ahead):
 )
 def test_the_end_of_a_member_is_noted_once_unless_it_was_damaged_on_purpose(tmp_path, code, damaged, deaths):
     member = Member(1, 4, ('127.0.0.1', 0), tmp_path, process=SimpleNamespace(poll=lambda: code), damaged=damaged)
-    member.log.write_text('first\nlast\n')
+    member.log.write_bytes(b'first, not UTF-8: \xff\nlast\n')
     assert [member.is_running(), member.is_running()] == [code is None] * 2
     assert member.deaths == deaths
 

@@ -30,7 +30,7 @@ class Process:
     def __init__(self, pid):
         if pid == ENDED:
             raise psutil.NoSuchProcess(pid)
-        self.pid = os.getpid() if pid == ITSELF else pid
+        self.pid = os.getpid() if pid in {ITSELF, None} else pid  # as psutil does for None
 
     def parents(self):
         return [Process(os.getpid())] if self.pid == DESCENDANT else []
@@ -110,6 +110,7 @@ def table(monkeypatch):
     """The machine's sockets, with every port taken. `add(local, pid, remote)` adds one."""
     rows = []
     monkeypatch.setattr(other_programs, '_refusals', {})
+    monkeypatch.setattr(other_programs, '_blocks', [])
     monkeypatch.setattr(other_programs, 'bind_error', lambda *_: errno.EADDRINUSE)
     monkeypatch.setattr(psutil, 'net_connections', lambda _: rows)
     monkeypatch.setattr(psutil, 'Process', Process)
@@ -151,6 +152,14 @@ def test_the_table_counts_only_if_the_port_cannot_be_bound(table, monkeypatch, e
 def test_what_is_not_tcp_or_udp_to_an_address_is_let_through(table, address, kind):
     table(Address(ANY, 80), STRANGER)
     assert is_let_through(address, kind)
+
+
+def test_a_connection_is_let_through_after_the_block(table):
+    table(Address(ANY, 80), STRANGER)
+    assert not is_let_through((POD, 80))
+    other_programs._refusals.clear()
+    sys.audit('socket.connect', SimpleNamespace(type=socket.SOCK_STREAM), (POD, 80))
+    assert other_programs._refusals == {}
 
 
 def test_uvloop_is_refused_only_during_the_block(table, monkeypatch):
