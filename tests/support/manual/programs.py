@@ -138,7 +138,7 @@ def _script(file: Path, args: list[str], complete: bool) -> None:
     """A shell script of the repository passes its arguments on to Python, or takes none."""
     if not file.is_file():
         raise Refused('the program is unknown; if it is not ours, list it in FOREIGN')
-    passed = re.search(r'(?:bootstrap(?: --dev| --site)?|python) (.*) "\$@"', file.read_text())
+    passed = re.search(r'(?:bootstrap(?: --quick| --dev| --site)?|python) (.*) "\$@"', file.read_text())
     if passed:
         check(['python', *shlex.split(passed[1].replace('$root/', '')), *args], complete=complete and bool(args))
     elif args:
