@@ -5,6 +5,7 @@ from contextlib import ExitStack
 import pytest
 
 from kcore.env import Env
+from knode.images.reference import parse_reference
 from knode.node.linux.userns import UserIdMode
 from kubeling.build import cache, images
 from kubeling.build.errors import BuildError
@@ -83,3 +84,11 @@ def test_a_url_without_a_file_name_gives_the_file_unnamed(inputs):
         return inputs.of(Download(f'http://127.0.0.1/{name}', '', unpack=False), pytest.fail).digest
 
     assert digest_of('') == digest_of('__unnamed__') != digest_of('named')
+
+
+@pytest.mark.parametrize(('architecture', 'pulls'), [('arm', []), ('s390x', [ARM])])
+def test_an_image_that_was_built_here_is_a_base_only_for_a_platform_that_runs_it(inputs, architecture, pulls):
+    own = images.Image(images.encode({'architecture': architecture}), ())
+    images.keep(inputs.remote.blobs, own, parse_reference('base:1'))
+    assert (inputs.image('base:1', ARM) == own) == (not pulls)
+    assert inputs.remote.pulls == pulls
