@@ -167,6 +167,11 @@ async def test_the_check_of_an_upgrade_names_them_and_fails_only_for_a_refusal(l
     assert [heading, named] == [HEADING, NAMED]
 
 
+async def test_the_check_of_an_upgrade_passes_on_why_the_server_refuses_the_request(layout):
+    with pytest.raises(ClusterError, match=r'1\.2\b'):
+        await kubernetes_upgrade.run(layout, ['url'], RequestedChoice('1.2'), Env.real(), check=True, force=False)
+
+
 async def test_a_move_to_another_kubernetes_is_not_followed_by_a_check(layout, capsys, monkeypatch):
     monkeypatch.setattr(kubernetes_upgrade.Mover, 'move', move := AsyncMock())
     await kubernetes_upgrade.run(layout, ['url'], RequestedChoice('1.37'), Env.real(), check=False, force=True)

@@ -49,3 +49,9 @@ def test_a_misspelt_setting_is_an_error():
 def test_only_a_new_cluster_may_trace_its_containers_unasked():
     assert stored.from_json({}).sandbox == 'namespaces'
     assert stored.from_json(stored.to_json(ClusterSettings())).sandbox == 'auto'
+
+
+@pytest.mark.parametrize('content', [None, 3, ['nodes']])
+def test_the_settings_of_a_saved_cluster_must_be_a_map(content):
+    with pytest.raises(ValueError, match='valid dictionary'):
+        read_settings(content)

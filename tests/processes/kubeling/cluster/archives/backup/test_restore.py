@@ -3,6 +3,7 @@
 import asyncio
 import io
 import os
+from contextlib import closing
 from pathlib import Path
 
 import orjson
@@ -11,11 +12,15 @@ import pytest
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from kctl.main import main
+from knode.images.reference import parse_reference
+from knode.images.registry.manifests import ImageConfig, digest_of
+from knode.images.registry.records import Records, StoredImage
 from knode.localvolumes import archive
 from kstore.client import StoreClient
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine
 from kstore.errors import BadRequest
+from kstore.mvcc import operations, txn
 from kstore.state.fsm import StoreFsm
 from kubeling.cluster import release
 from kubeling.cluster.archives.backup.file import contents, writing
@@ -217,3 +222,48 @@ async def test_a_restore_forgets_the_release_of_the_store_that_it_replaces(layou
     release.leave(layout, RequestedChoice('1.36'), env, new=True)
     await restore(write(layout.data.parent / 'backup', layout, env), 'secret', layout.data, RestoreOptions(), env)
     assert not [*layout.release_file.parent.glob('release.*')]
+
+
+def with_parts(file, layout, env, *parts):
+    """A backup of parts without data, from a cluster of two nodes."""
+    layout.changed(override(nodes=2)).save(env)
+    head = {'layout': (layout.data / 'cluster.json').read_text(), 'keys': SharedKeys.read(layout.pki, env).files}
+    with writing(file, head, 'secret', env) as writer:
+        for about in parts:
+            writer.begin(about)
+            writer.end({})
+    return file
+
+
+async def test_a_restore_names_the_loaded_images_that_any_node_lacks(layout, env, tmp_path):
+    both, one, none = names = [f'localhost/{name}:1' for name in ('both', 'one', 'none')]
+    for node, held in (('node-1', [both, one]), ('node-2', [both])):
+        records = Records(env, layout.data / 'images', node)
+        env.disk.mkdir(records.directory)
+        records.put(StoredImage(digest_of(b''), ImageConfig(()), (), 0), [*map(parse_reference, held)], '')
+    file = with_parts(tmp_path / 'backup', layout, env, {'text': 'A note.'}, *({'image': name} for name in names))
+    notes = (await restore(file, 'secret', layout.data, RestoreOptions(), env)).notes
+    assert notes[0] == 'A note.'
+    assert notes[-2] == f'The nodes lack these images: {one}, {none}.'
+
+
+async def test_a_restore_says_where_the_earlier_keys_are_only_if_there_were_any(layout, env, tmp_path):
+    file = with_parts(tmp_path / 'backup', layout, env)
+    assert (await restore(file, 'secret', tmp_path / 'new', RestoreOptions(), env)).notes == []
+    [note] = (await restore(file, 'secret', layout.data, RestoreOptions(), env)).notes
+    [kept] = layout.data.glob('pki.*')
+    assert note.endswith(f'these folders of {layout.data}, until you delete them: {kept.name}.')
+
+
+async def test_a_relocation_changes_and_deletes_the_objects_in_a_members_directory(tmp_path):
+    pod = {'metadata': {'name': 'web', 'namespace': 'a'}, 'spec': {'nodeName': 'gone'}}
+    objects = {b'/registry/pods/a/web': pod, b'/registry/nodes/gone': {'metadata': {'name': 'gone'}}}
+    with closing(Engine(LmdbBackend(tmp_path / 'state'))) as engine:
+        fsm = StoreFsm(engine)
+        txn.run(fsm.store, [operations.parse_put(key, orjson.dumps(obj)) for key, obj in objects.items()], [])
+        await fsm.flush()
+    await Relocation((), 'store', ['node-1'], {'gone'}).apply(tmp_path)
+    with closing(Engine(LmdbBackend(tmp_path / 'state'))) as engine:
+        store = StoreFsm(engine).store
+        assert list(store.keys(b'/', b'0')) == [b'/registry/pods/a/web']
+        assert b'"nodeName":"node-1"' in store.current(b'/registry/pods/a/web')

@@ -1,6 +1,7 @@
 """What becomes of the objects of a saved cluster in a copy, and which of them need the user's consent."""
 
 import base64
+import io
 import json
 import random
 from dataclasses import replace
@@ -11,10 +12,12 @@ from cryptography import x509
 
 from kcore.env import Env
 from kcore.features.choice import ReleaseChoice
-from kubeling.cluster.archives.saved import file
+from kubeling.cluster.archives.saved import adaptation, file
+from kubeling.cluster.archives.saved import objects as stored
 from kubeling.cluster.archives.saved.adaptation import AdaptedObjects, TargetCluster
 from kubeling.cluster.archives.saved.consent import POOL, Inspector
 from kubeling.cluster.archives.saved.index import AddressRanges
+from kubeling.cluster.archives.saved.parts import Damaged
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
 from kubeling.cluster.pki.credentials import Leaf
@@ -258,3 +261,28 @@ def test_fuzzed_objects_are_copied_or_refused(copied):
         except ClusterError as e:
             outcomes.add('refused' if str(e).isprintable() else str(e))
     assert outcomes == {'copied', 'refused'}
+
+
+@pytest.mark.parametrize('limit', ['JSON_BYTES_MAX', 'PLAIN_BYTES_MAX'])
+def test_an_object_is_refused_once_it_passes_a_limit_of_the_store(copied, monkeypatch, limit):
+    craft = Craft()
+    craft.objects.clear()
+    size = len(stored.encode(craft.add('configmaps', 'ConfigMap', 'default/large', data={'a': 'x' * 100})))
+    monkeypatch.setattr(adaptation, limit, size)
+    assert list(copied(craft, None)) == ['configmaps/default/large']
+    monkeypatch.setattr(adaptation, limit, size - 1)
+    with pytest.raises(ClusterError, match='configmaps/default/large is larger than the store allows'):
+        copied(craft, None)
+
+
+@pytest.mark.parametrize('limit', ['KEY_BYTES_MAX', 'JSON_BYTES_MAX'])
+def test_no_key_or_object_is_read_that_is_longer_than_the_store_allows(monkeypatch, limit):
+    key = '/registry/configmaps/default/a'
+    obj = Craft().add('configmaps', 'ConfigMap', 'default/a')
+    room = stored.write([(key, stored.encode(obj))], part := io.BytesIO())
+    size = len(key if limit == 'KEY_BYTES_MAX' else stored.encode(obj))
+    monkeypatch.setattr(stored, limit, size)
+    assert list(stored.read(io.BytesIO(part.getvalue()), room)) == [(key, obj)]
+    monkeypatch.setattr(stored, limit, size - 1)
+    with pytest.raises(Damaged, match='larger than the store allows'):
+        list(stored.read(io.BytesIO(part.getvalue()), room))

@@ -45,3 +45,18 @@ def test_a_failed_save_keeps_the_earlier_file(tmp_path, monkeypatch, error, word
 def test_a_save_replaces_no_other_kind_of_file(tmp_path):
     with pytest.raises(ClusterError, match='exists and is no saved cluster'):
         saved_over(tmp_path, b'my notes')
+
+
+def test_a_save_replaces_no_folder(tmp_path):
+    for name in ('cluster', 'folder'):
+        (tmp_path / name).mkdir()
+    with pytest.raises(ClusterError, match='exists and is no saved cluster'):
+        save.save(Layout(tmp_path / 'cluster'), tmp_path / 'folder', Env.real(), print)
+
+
+def test_a_failed_save_to_a_new_name_leaves_no_file(tmp_path, monkeypatch):
+    monkeypatch.setattr(save._Saving, 'write', lambda self: file.begin(self.fd))
+    (tmp_path / 'cluster').mkdir()
+    with pytest.raises(ClusterError, match='it is cut off'):
+        save.save(Layout(tmp_path / 'cluster'), tmp_path / 'x.kubeling', Env.real(), print)
+    assert os.listdir(tmp_path) == ['cluster']

@@ -1,0 +1,42 @@
+"""What a backup makes of the answers about a volume."""
+
+from unittest.mock import Mock
+
+import pytest
+
+from kclient.blocking.errors import Unreachable
+from kclient.errors import ApiError
+from knode.localvolumes.handlers import FRAME_HEADER, RESULT_FRAME, VOLUME_FRAME
+from kubeling.cluster.archives.backup.volumes import Fleet, Volume
+
+VOLUME = Volume(name='pvc-1', owner='default/data', store='s', nodes=['node-1'], size=1)
+
+
+@pytest.fixture
+def http():
+    return Mock(get=Mock(return_value={}))
+
+
+@pytest.mark.parametrize(
+    ('answer', 'is_deleted'),
+    [
+        ({'spec': {'store': 's'}}, False),
+        ({'spec': {'store': 's', 'deleted': True}}, True),
+        (ApiError({'code': 404, 'message': 'not found'}), True),
+        (ApiError({'code': 500, 'message': 'failed'}), False),
+        (Unreachable('no answer'), False),
+    ],
+)
+def test_a_missing_volume_is_excused_only_if_the_api_says_that_it_is_deleted(http, answer, is_deleted):
+    fleet = Fleet(http)
+    http.get.side_effect = [answer]
+    assert fleet.is_deleted(VOLUME) is is_deleted
+
+
+@pytest.mark.parametrize(
+    ('sent', 'outcome'), [(b'pvc-1', {}), (b'pvc-2', {'error': 'node node-1: its response is malformed'})]
+)
+def test_a_node_may_send_only_the_volumes_that_it_was_asked_for(http, sent, outcome):
+    frames = (VOLUME_FRAME, sent), (RESULT_FRAME, b'{}')
+    http.stream.return_value = [FRAME_HEADER.pack(kind, len(data)) + data for kind, data in frames]
+    assert Fleet(http).save([VOLUME], Mock()) == {'pvc-1': outcome}
