@@ -14,7 +14,7 @@ from knode.network.netns.netlink import Netlink
 from knode.node.linux import kernel
 from knode.runtime.door import commands
 from kubeling.build import network
-from kubeling.build.errors import BuildError
+from kubeling.build.errors import BuildError, DiskFull
 from kubeling.build.forks import forked
 from kubeling.build.runners import NamespaceRunner, TracingRunner
 
@@ -105,3 +105,12 @@ def test_no_command_runs_if_its_own_network_cannot_be_made(reached, tmp_path, mo
     with pytest.raises(BuildError, match=f'RUN gets no network of its own: .*{why}.*`--network host`'):
         reached('default')
     assert not (tmp_path / 'outcomes').exists()
+
+
+def test_a_command_that_cannot_be_prepared_for_lack_of_space_keeps_the_class_of_its_error(tmp_path, monkeypatch):
+    def run_traced(*_, **__):
+        raise OSError(errno.ENOSPC, 'No space left on device')
+
+    monkeypatch.setattr(commands, 'run_traced', run_traced)
+    with pytest.raises(DiskFull):
+        TracingRunner(Env.real().disk, 'this is a test').run({}, tmp_path, network='none')

@@ -66,6 +66,19 @@ async def test_a_corefile_is_named_unless_other_name_servers_read_it(cluster, na
     assert await broken.at_start(cluster.client, DOMAIN) == []
 
 
+async def test_only_the_name_servers_own_objects_count_and_a_service_without_a_selector_is_ours(cluster):
+    ports = [{'port': 53}]
+    await cluster.apply(
+        of_dns('ConfigMap', 'another', data={'Corefile': '. {\nhosts\nhosts\n}'}),
+        of_dns('Service', 'another', spec={'selector': {'a': 'b'}, 'ports': ports}),
+        of_dns('Service', 'kube-dns', spec={'ports': ports}),
+    )
+    assert await broken.at_start(cluster.client, DOMAIN) == []
+    await cluster.apply(of_dns('ConfigMap', 'coredns-custom', data={'a.override': 'hosts'}))
+    _, found = await broken.at_start(cluster.client, DOMAIN)
+    assert found.startswith('  ConfigMap kube-system/coredns-custom: a.override')
+
+
 async def test_an_ingress_is_named_if_our_proxy_closes_it_for_a_path(cluster):
     ours = {'apiVersion': 'networking.k8s.io/v1', 'kind': 'IngressClass', 'metadata': {'name': 'kubeling'}}
     await cluster.apply(

@@ -54,7 +54,8 @@ def test_a_prune_says_that_it_waits_for_another_build_and_then_empties_the_cache
         mine.record('key', {'a': 1})
         other_build.enter_context(cache.opened(ENV))
         assert mine.trim(0, kept_since_ns=sys.maxsize, waiting=other_build.close) == cache.BLOCK_BYTES
-        assert mine.recall('key') == {}
+        with cache.opened(ENV) as later:
+            assert later.recall('key') == {}
 
 
 @pytest.mark.parametrize('drafts', [0, 2])

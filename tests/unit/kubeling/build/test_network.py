@@ -34,10 +34,11 @@ def test_only_a_relayed_command_gets_other_name_servers_than_its_machine(resolv_
     [
         (None, {'192.0.0.3': '127.0.0.1'}),
         (b'search corp.test\n', {'192.0.0.3': '127.0.0.1'}),
+        (b'# caf\xe9\nnameserver 127.0.0.53\n', {'192.0.0.3': '127.0.0.53'}),
         (OF_MACHINE, {'192.0.0.3': '127.0.0.53', '192.0.0.4': '2001:db8::53'}),
         (FOUR_SERVERS, {'192.0.0.3': '198.51.100.1', '192.0.0.4': '198.51.100.2', '192.0.0.5': '198.51.100.3'}),
     ],
-    ids=['no file', 'none', 'two', 'four'],
+    ids=['no file', 'none', 'not UTF-8', 'two', 'four'],
 )
 def test_the_first_three_name_servers_are_relayed_or_else_the_localhost(resolv_conf, text, servers):
     if text is not None:

@@ -30,10 +30,11 @@ def adopted(data, given=None):
         return file.values
 
 
-def test_a_given_file_is_remembered_until_another_is_given(data):
+def test_a_given_file_is_remembered_until_another_is_given(data, capsys):
     assert adopted(data) == {}
     for nodes in (1, 2):
         assert adopted(data, written(Path(f'{nodes}.yaml'), nodes)) == adopted(data) == {'nodes': nodes}
+    assert not capsys.readouterr().err
 
 
 def test_a_given_file_does_not_replace_the_directorys_own(data):

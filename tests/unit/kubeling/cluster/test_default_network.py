@@ -55,8 +55,11 @@ def test_this_machine_does_not_choose_the_network_of_pods_that_run_elsewhere(tmp
     assert not lifecycle._planned(tmp_path, StartRequest(given, None, trust=False), ENV).settings.is_private
 
 
-def test_upstreams_control_plane_gets_private_addresses_also_without_nodes(tmp_path):
-    assert network.chosen(Layout(tmp_path), override(control_plane='upstream', nodes=0)).settings.is_private
+@pytest.mark.parametrize(
+    'given', [{'control_plane': 'upstream'}, {'pod_range': '10.1.0.0/16'}, {'service_range': '10.2.0.0/16'}], ids=str
+)
+def test_a_range_or_upstreams_control_plane_implies_private_addresses(tmp_path, given):
+    assert network.chosen(Layout(tmp_path), override(nodes=0, **given)).settings.is_private
 
 
 @pytest.mark.parametrize(

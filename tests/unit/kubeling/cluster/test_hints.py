@@ -63,3 +63,9 @@ def test_only_the_ways_to_a_pod_that_work_are_suggested(tmp_path, monkeypatch, *
         (layout.data / CONTAINER_FILE).touch()
     words = hints.what_to_try(layout, hello=True, url='http://hello.test').split()
     assert {'logs', 'curl', 'shell', 'port-forward'}.intersection(words) == suggested
+
+
+@pytest.mark.parametrize('hello', [True, False])
+def test_the_example_is_offered_only_to_a_cluster_that_lacks_it(tmp_path, hello):
+    text = hints.what_to_try(Layout(tmp_path, ClusterSettings(nodes=0)), hello=hello)
+    assert ('up --example hello' in text) != hello

@@ -54,3 +54,20 @@ def test_a_supervisor_on_macos_is_ending_once_it_has_announced_its_own_stop(tmp_
         supervisors.announce_stop(layout, ENV)
         assert supervisors.ending(layout, ENV) == [psutil.Process()]
     assert supervisors.ending(layout, ENV) == []
+
+
+@pytest.mark.parametrize('text', [b'', b'{"pid": 1', b'[]', b'{}'])
+def test_a_damaged_pid_file_names_no_process(tmp_path, text):
+    (tmp_path / 'a.pid').write_bytes(text)
+    assert processes.process_of_pid_file(tmp_path / 'a.pid', ENV) is None
+
+
+def test_the_start_time_tells_a_process_on_linux_and_the_hash_on_macos(monkeypatch):
+    own = json.loads(processes.pid_file_content(os.getpid()))
+    without_ticks = json.dumps(own | {'ticks': 0}).encode()
+    monkeypatch.setattr(processes, 'start_ticks', lambda pid: 0)  # as for a zombie, or without /proc
+    assert processes.identified(without_ticks) is None
+    monkeypatch.setattr(processes, 'sys', SimpleNamespace(platform='darwin'))
+    assert processes.identified(without_ticks) == psutil.Process()
+    monkeypatch.setattr(psutil.Process, 'status', lambda self: psutil.STATUS_ZOMBIE)
+    assert processes.identified(without_ticks) is None

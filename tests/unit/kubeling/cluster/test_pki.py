@@ -243,3 +243,12 @@ def test_a_signing_key_of_the_earlier_form_is_forgotten(authority: Authority) ->
     both = authority.verifying_keys('sa').read_text()
     authority.forget_signing_keys('sa')
     assert authority.verifying_keys('sa').read_text() + earlier == both
+
+
+@pytest.mark.parametrize('change', [Authority.rotate, Authority.forget])
+def test_an_authority_keeps_its_files_and_its_group_through_a_rotation(tmp_path, change):
+    changed = change(Authority(tmp_path, Env.real(), name='store-ca', common_name='store-ca', group='server:1'))
+    leaf = x509.load_pem_x509_certificate(changed.ensure(NODE)[0].read_bytes())
+    leaf.verify_directly_issued_by(x509.load_pem_x509_certificate((tmp_path / 'store-ca.crt').read_bytes()))
+    groups = leaf.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
+    assert {group.value for group in groups} == {'system:nodes', 'server:1'}

@@ -55,3 +55,12 @@ def test_only_a_new_cluster_may_trace_its_containers_unasked():
 def test_the_settings_of_a_saved_cluster_must_be_a_map(content):
     with pytest.raises(ValueError, match='valid dictionary'):
         read_settings(content)
+
+
+@pytest.mark.parametrize(
+    ('more', 'is_kept'), [({}, False), ({'stand_in_files': ClusterSettings().stand_in_files}, True)]
+)
+def test_a_saved_cluster_keeps_its_image_sources_unless_they_are_the_former_default(more, is_kept):
+    read = read_settings({'image_sources': list(stored.FALLBACK), 'nodes': 5, **more})
+    assert read.nodes == 5
+    assert read.image_sources == (stored.FALLBACK if is_kept else ClusterSettings().image_sources)

@@ -3,6 +3,7 @@
 import os
 import shutil
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -10,9 +11,12 @@ from kcore.env import Env
 from kubeling.cluster.container import lifecycle
 from kubeling.cluster.directory import started, supervisors
 from kubeling.cluster.directory.lock import exclusive_lock
+from kubeling.cluster.lifecycle import launch
 from kubeling.cluster.settings.layout import Layout
-from tests.support.kubeling.cluster.directories import touch
+from kubeling.cluster.settings.overrides import override
+from tests.support.kubeling.cluster.directories import NAMED, Started, kctl, touch
 
+__all__ = ['kctl']
 ENV = Env.real()
 
 
@@ -85,3 +89,16 @@ def test_a_running_cluster_is_trusted_by_its_user_also_through_sudo(
     monkeypatch.setenv('SUDO_UID', sudo_uid)
     assert started.is_foreign(data, ENV) is is_foreign
     assert (data in started.directories(ENV)) is is_recorded
+
+
+def test_the_start_of_a_server_makes_the_directory_the_users_own(kctl, tmp_path):
+    assert kctl('server', NAMED).flags
+    assert not started.is_foreign(tmp_path / '.kubeling', ENV)
+
+
+def test_the_start_in_a_terminal_makes_the_directory_the_users_own(data, base, monkeypatch):
+    monkeypatch.setattr(launch.claims, 'address_lock', Mock(side_effect=Started))
+    new = data.with_name('new')
+    with pytest.raises(Started):
+        launch.supervise(new, override(port_base=base), 1, ENV)
+    assert started.directories(ENV) == [new]

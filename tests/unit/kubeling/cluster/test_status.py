@@ -52,3 +52,9 @@ async def test_under_a_supervisor_each_missing_component_gets_a_warning(layout, 
     missing = [line.split()[0] for line in lines if line.split()[1:2] == ['down']]
     assert missing
     assert [line.split()[1] for line in lines if line.startswith('! ') and ' is lost; ' in line] == missing
+
+
+async def test_the_supervisor_of_a_terminal_is_called_by_its_name(layout, capsys):
+    with supervisors.post(layout, 'server-2', ENV):
+        await status.show(layout, ENV)
+    assert f'server-2 is process {os.getpid()}.' in capsys.readouterr().out.splitlines()

@@ -44,6 +44,13 @@ def test_the_release_is_that_of_the_project(project, capsys, files, said):
     assert said in capsys.readouterr().err
 
 
+def test_no_file_above_the_repository_decides_the_release(project, capsys):
+    (project / 'go.mod').write_text('k8s.io/api v0.34.0')
+    (project / 'internal' / '.git').touch()
+    assert main(['envtest']) == 0
+    assert f'Kubernetes {DEFAULT.release}, with' in capsys.readouterr().err
+
+
 @pytest.mark.parametrize('flag', ['--with=gc,nodes', '--kubernetes-version=1.20', '--dir=.'])
 def test_a_mistake_prints_no_variables_and_replaces_no_program(project, capsys, flag):
     Path('kubectl').write_text('mine')
