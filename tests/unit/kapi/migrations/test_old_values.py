@@ -6,10 +6,12 @@ from unittest.mock import Mock
 import orjson
 import pytest
 
-from kapi.kinds import KINDS
+from kapi.addons import ADDON_MANAGER
+from kapi.kinds import GOVERNING, KINDS
 from kapi.migrations.forms import OldForms
 from kapi.migrations.misfiled import KeyMismatchRepair
 from kapi.migrations.unconverted import Unconverted
+from kapi.schemas.props import PRESERVE_UNKNOWN
 from kapi.storage.urls import open_storage
 from kcore.meta.objects import get_path
 from kcore.sim import World
@@ -79,3 +81,65 @@ def test_an_update_in_an_unconverted_store_sets_the_time_to_live(key, ttl_s, lef
 
     world = World(1)
     world.run(main())
+
+
+def converted(prefix, api_version, kind, metadata=PLACE, **fields):
+    key = '/'.join(filter(None, ('/registry', prefix, metadata.get('namespace'), metadata['name'])))
+    value = orjson.dumps({'apiVersion': api_version, 'kind': kind, 'metadata': metadata, **fields})
+    found = OldForms((*KINDS, *GOVERNING)).converted(key, value)
+    assert found.startswith(b'{"kind"'), 'it was left as it is stored'
+    return orjson.loads(found)
+
+
+@pytest.mark.parametrize(('old', 'new'), [(2**31, 2**31 - 1), (-(2**40), -(2**31))])
+def test_a_number_beyond_an_int_or_string_becomes_the_nearest_one_and_its_neighbours_stay(old, new):
+    ports = [{'port': 80, 'targetPort': target} for target in (old, 'http', 8080)]
+    service = converted('services', 'v1', 'Service', PLACE | {'deletionTimestamp': None}, spec={'ports': ports})
+    assert [port['targetPort'] for port in service['spec']['ports']] == [new, 'http', 8080]
+
+
+@pytest.mark.parametrize(
+    'data',
+    [{'state': 1}, {'spec': {'template': ['$patch']}}, {'spec': {'template': {'$patch': 'replace', 'spec': {}}}}],
+)
+def test_the_revision_of_another_controller_keeps_its_data(data):
+    assert converted('apps/controllerrevisions', 'apps/v1', 'ControllerRevision', data=data)['data'] == data
+
+
+@pytest.mark.parametrize(
+    ('old', 'new'),
+    [
+        ({'additionalProperties': True}, {PRESERVE_UNKNOWN: True}),
+        ({'additionalProperties': {'type': 'string'}}, {'additionalProperties': {'type': 'string'}}),
+    ],
+)
+def test_a_schema_that_kept_whole_values_goes_on_keeping_them(old, new):
+    def schema(items):
+        return {'openAPIV3Schema': {'properties': {'spec': {'type': 'array', 'items': items}}}}
+
+    spec = {'group': 'a.io', 'names': {'kind': 'Thing'}, 'versions': [{'name': 'v1', 'schema': schema(old)}]}
+    group = 'apiextensions.k8s.io'
+    crd = converted(
+        f'{group}/customresourcedefinitions', f'{group}/v1', 'CustomResourceDefinition', {'name': 'a'}, spec=spec
+    )
+    assert crd['spec']['versions'][0]['schema'] == schema(new)
+
+
+def test_the_status_of_the_metrics_api_keeps_its_manager():
+    entries = [{'manager': 'kube-apiserver'}, {'manager': 'kube-apiserver', 'subresource': 'status'}]
+    metadata = {'name': 'v1beta1.metrics.k8s.io', 'managedFields': entries}
+    service = converted('apiregistration.k8s.io/apiservices', 'apiregistration.k8s.io/v1', 'APIService', metadata)
+    assert [entry['manager'] for entry in service['metadata']['managedFields']] == [ADDON_MANAGER, 'kube-apiserver']
+
+
+@pytest.mark.parametrize(
+    ('key', 'name'), [('/registry/ranges/serviceips/10.96.0.7', 'b'), ('/registry/a.io/things/a', 'a')]
+)
+def test_a_custom_resource_is_repaired_and_a_key_of_the_servers_own_is_not(key, name):
+    repaired = KeyMismatchRepair(KINDS).repaired(key, b'{"metadata":{"name":"b"}}')
+    assert orjson.loads(repaired) == {'metadata': {'name': name}}
+
+
+@pytest.mark.parametrize('value', [b'{', b'{}', b'[]', b'{"metadata":1}'])
+def test_a_value_that_is_no_object_is_not_repaired(value):
+    assert KeyMismatchRepair(KINDS).repaired(MAP, value) == value

@@ -85,3 +85,10 @@ async def test_a_cluster_of_0_8_0_keeps_the_field_that_its_peers_read_and_has_th
     assert not moved.is_exact
     assert moved.gates == gates_of('1.36')
     assert await start() == moved
+
+
+async def test_a_record_without_a_note_leaves_all_objects_to_convert(storage):
+    await storage.create(record.KEY, b'{"release":"1.35"}')
+    assert await record.unconverted(storage) == ('/registry/', 0)
+    revision = await record.note_unconverted(storage, '/registry/apps/')
+    assert await record.unconverted(storage) == ('/registry/apps/', revision)
