@@ -35,3 +35,9 @@ def test_duplicates_are_found_wherever_the_whole_walk_finds_them():
         assert values.Values(props).repetitions(new, old) == expected
         refused += bool(expected)
     assert refused > 50
+
+
+def test_a_set_is_checked_beside_a_property_without_a_schema():
+    props = {'properties': {'odd': None, 'tags': {LIST_TYPE: 'set'}}}
+    errors = values.Values(props).repetitions({'odd': [1, 1], 'tags': [1, 2, 1]})
+    assert [error.field for error in errors] == ['tags[2]']

@@ -11,6 +11,7 @@ from kapi.crd.checks import check_schema
 from kapi.crd.columns import columns_of
 from kapi.crd.rules import Evaluation, compile_tree
 from kapi.crd.values import MISSING, Judge, Values
+from kapi.errors import CAUSES_MAX
 from kapi.schemas.structural import StructuralSchema
 from kcore.env import Env
 from tests.support.kapi.crd.schemas import INT, OLDEST, RULES, STR, fields
@@ -263,3 +264,20 @@ def test_a_column_takes_every_path_that_client_go_takes(env: Env, path: str, sho
 def test_a_column_with_a_wildcard_shows_the_first_value(env: Env) -> None:
     [column] = columns_of([{'name': 'H', 'type': 'string', 'jsonPath': '.hosts[*]'}])
     assert column.value({'hosts': ['a', 'b']}, env.clock.wall()) == 'a'  # type: ignore[operator]
+
+
+def test_no_more_spared_errors_are_kept_than_a_response_shows() -> None:
+    tree = compile_tree({'type': 'object', 'additionalProperties': INT | {RULES: [{'rule': 'self > 0'}]}})
+    stored = {f'k{n}': 0 for n in range(CAUSES_MAX + 5)}
+    evaluation = Evaluation(OLDEST, ratchet=True)
+    assert [error.field for error in evaluation.run(tree, stored | {'new': 0}, stored)] == ['[new]']
+    assert len(evaluation.spared) == CAUSES_MAX
+
+
+@pytest.mark.parametrize('budget', [1_001, 2_000])
+def test_a_rule_over_the_limit_of_one_call_is_named_and_ends_the_evaluation(monkeypatch, budget: int) -> None:
+    monkeypatch.setattr('kcore.cel.engine.CALL_COST_MAX', 1_000)
+    monkeypatch.setattr('kcore.cel.engine.BUDGET', budget)
+    rules = [{'rule': 'self.all(a, a >= 0)', 'message': 'costly'}, {'rule': 'false'}]
+    [(_, message)] = judged({'type': 'array', 'items': INT, RULES: rules}, [0] * 1_000)
+    assert message.endswith('will be run due to call cost exceeds limit for rule: costly')

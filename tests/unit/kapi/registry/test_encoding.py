@@ -6,11 +6,11 @@ import orjson
 import pytest
 
 from kapi.errors import TooLarge
-from kapi.registry.encoding import GROWTH_VALUES, encoded
-from kapi.schemas import sizes
-from kapi.schemas.sizes import BODY_VALUES_MAX, VALUES_MAX, TooManyValues
+from kapi.registry.encoding import GROWTH_VALUES, encoded, weigh
+from kapi.schemas import protoencode, sizes
+from kapi.schemas.sizes import BODY_VALUES_MAX, DEPTH_MAX, VALUES_MAX, TooDeep, TooManyValues
 from kapi.storage.base import VALUE_BYTES_MAX
-from kapi.worker import Worker
+from kapi.worker import Load, Worker
 from tests.support.kapi.kinds.valid import STORED
 from tests.support.kapi.registry import write
 
@@ -80,3 +80,55 @@ async def test_an_update_of_a_small_object_counts_no_values(store, monkeypatch):
     monkeypatch.setattr(sizes, 'values_in', count)
     assert await store(config_map(20), config_map(10)) == config_map(20)
     count.assert_not_called()
+
+
+def of_bytes(size, **metadata):
+    """An object that has this many bytes as JSON, apart from the given metadata."""
+    empty = len(orjson.dumps(config_map() | {'text': ''}))
+    return config_map(**metadata) | {'text': 'x' * (size - empty)}
+
+
+async def test_an_object_may_have_exactly_as_many_bytes_as_the_store_takes(store, monkeypatch):
+    monkeypatch.setattr('kapi.schemas.protoencode.can_encode', lambda *_: False)
+    largest = of_bytes(VALUE_BYTES_MAX)
+    assert await store(largest, operation='Apply') == largest
+    assert await store(of_bytes(VALUE_BYTES_MAX, managedFields=[{'manager': 'm'}])) == largest
+    with pytest.raises(TooLarge, match=f'has {VALUE_BYTES_MAX + 1} bytes, the limit is {VALUE_BYTES_MAX}$'):
+        await store(of_bytes(VALUE_BYTES_MAX + 1))
+
+
+async def test_a_built_in_object_counts_as_protobuf_up_to_the_last_byte(store):
+    def with_text(chars):
+        return config_map(managedFields=[{'manager': 'm'}]) | {'data': {'a': 'x' * chars}}
+
+    spare = VALUE_BYTES_MAX - len(protoencode.message(with_text(2**20)))
+    largest = with_text(2**20 + spare)
+    assert await store(largest, operation='Apply') == largest
+    with pytest.raises(TooLarge, match=f'has {VALUE_BYTES_MAX + 1} bytes'):
+        await store(with_text(2**20 + spare + 1), operation='Apply')
+
+
+def of_levels(levels):
+    return config_map() | {'deep': orjson.loads('{"a":' * (levels - 1) + '1' + '}' * (levels - 1))}
+
+
+async def test_only_an_object_that_is_stored_too_deeply_nested_may_stay_so(store):
+    deep = of_levels(DEPTH_MAX + 1)
+    assert await store(deep, deep) == deep
+    for new, old in ((deep, None), (deep, of_levels(DEPTH_MAX)), (of_levels(300), deep)):
+        with pytest.raises(TooDeep):
+            await store(new, old)
+
+
+def test_too_many_values_are_refused_before_the_work_unless_they_are_stored_or_managed_fields():
+    crowded = config_map(BODY_VALUES_MAX + 1)
+    with pytest.raises(TooManyValues):
+        weigh(crowded, config_map(), Load())
+    for obj, old in (
+        (crowded, crowded),
+        (config_map(managedFields=[0] * VALUES_MAX), None),
+        (config_map(10_000) | {'metadata': 'a patch has put text here'}, None),
+    ):
+        load = Load()
+        weigh(obj, old, load)
+        assert load.is_heavy

@@ -81,3 +81,15 @@ def test_a_damaged_protobuf_body_is_decoded_or_refused_and_never_crashes(path, a
     body = path.read_bytes()
     with contextlib.suppress(ProtobufError):
         decode(body[:at] + noise + body[at:])
+
+
+def test_a_time_whose_seconds_are_text_is_refused():
+    def within(number, data):
+        return bytes([number << 3 | 2, len(data)]) + data
+
+    def created(seconds):
+        return decode(MAGIC + within(2, within(1, within(8, seconds))), 'v1', 'ConfigMap')
+
+    assert created(b'\x08\x05')['metadata']['creationTimestamp'] == '1970-01-01T00:00:05Z'
+    with pytest.raises(ProtobufError, match='a number is not encoded as one'):
+        created(within(1, b'5'))
