@@ -38,3 +38,8 @@ async def test_an_endpoint_may_have_the_address_of_a_node_at_localhost(api, path
     status = {'addresses': [{'type': 'InternalIP', 'address': '127.0.0.1'}]}
     await api.post('/api/v1/nodes', {'metadata': {'name': 'n'}, 'status': status})
     assert (await api.post(path, at(path, '127.0.0.1'))).status == 201
+
+
+async def test_a_domain_name_is_not_taken_for_an_address(api):
+    slices = '/apis/discovery.k8s.io/v1/namespaces/default/endpointslices'
+    assert (await api.post(slices, at(slices, '127.0.0.1') | {'addressType': 'FQDN'})).status == 201

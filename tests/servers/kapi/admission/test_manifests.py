@@ -122,3 +122,14 @@ def test_a_bad_manifest_stops_the_start(tmp_path: Path, env: Any, release: str, 
     gates = gates_of(release)
     with pytest.raises(BadSetting, match=why):
         manifests.load(load_settings(file, env.disk), env, Catalog(kinds.GOVERNING, gates), Schemas(gates))
+
+
+def test_only_files_with_the_suffix_of_a_manifest_are_read(tmp_path: Path, env: Any) -> None:
+    file = configured(tmp_path, ValidatingAdmissionPolicy=[])
+    directory = tmp_path / VALIDATING
+    for name in ('b.yml', 'c.JSON', 'd.yaml.bak', 'e.txt'):
+        (directory / name).write_bytes(orjson.dumps(policy(name=f'{name[0]}.static.k8s.io')))
+    (directory / 'folder.yaml').mkdir()
+    gates = gates_of('')
+    loaded = manifests.load(load_settings(file, env.disk), env, Catalog(kinds.GOVERNING, gates), Schemas(gates))
+    assert list(loaded.objects[VALIDATING]) == ['b.static.k8s.io', 'c.static.k8s.io']

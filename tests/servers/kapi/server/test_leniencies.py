@@ -50,6 +50,14 @@ async def test_a_write_of_a_mutating_policys_kind_is_a_gap_before_its_release(ru
         assert list(one.gaps()) == gaps
 
 
+async def test_a_component_that_writes_an_early_kind_causes_no_gap(run):
+    bindings = f'{GROUP}/mutatingadmissionpolicybindings'
+    async with run(kubernetes_version='1.34', runtime_config=('api/all=true',)) as one:
+        manager = await one.user('system:kube-controller-manager', 'system:masters')
+        assert (await manager.post(bindings, {'metadata': {'name': 'b'}, 'spec': {'policyName': 'p'}})).status == 201
+        assert one.gaps() == {}
+
+
 async def test_our_own_informers_and_controllers_work_in_the_oldest_release_and_cause_no_gap(monkeypatch):
     monkeypatch.setattr(TEST_CLUSTERS, 'report', GapReport())
     async with Cluster(kubernetes='1.33') as cluster:

@@ -1,11 +1,14 @@
 """Answers in protobuf: objects, lists, watches and errors, and when JSON is sent instead."""
 
+import threading
+
 import orjson
 
 from kapi.errors import Denied
 from kapi.schemas import protoencode
 from kapi.schemas.protobuf import decode
 from kapi.server.negotiation import JSON, PROTOBUF
+from kapi.server.respond import LONG_BYTES
 from kcore.protobuf import by_number, fields
 from tests.support.kapi.crd.fixtures import Custom, acting, definition
 
@@ -112,3 +115,25 @@ async def test_a_streaming_list_of_metadata_ends_with_its_bookmark(api):
     assert kind == 'BOOKMARK'
     assert b'PartialObjectMetadata' in body
     assert b'k8s.io/initial-events-end' in body
+
+
+async def test_a_long_object_has_each_form_and_is_encoded_once_off_the_event_loop(api, monkeypatch):
+    on_loop = []
+    message = protoencode.message
+
+    def noting(obj, gates):
+        if 'data' in obj:
+            on_loop.append(threading.current_thread() is threading.main_thread())
+        return message(obj, gates)
+
+    made = (await api.post(CM, {'metadata': {'name': 'a'}, 'data': {'k': 'x' * 3 * LONG_BYTES}})).json
+    monkeypatch.setattr(protoencode, 'message', noting)
+    for _ in range(2):
+        status, media, body = await ask(api, f'{CM}/a')
+        assert (status, media, decode(body)) == (200, PROTOBUF, made)
+    assert len(items_of((await ask(api, CM))[2])[2]) == 1
+    assert on_loop == [False]
+    table = orjson.loads((await ask(api, f'{CM}/a', f'{JSON}{AS}Table'))[2])
+    assert table['rows'][0]['cells'][0] == 'a'
+    for media in (PROTOBUF, 'application/yaml'):
+        assert (await ask(api, f'{CM}/a', f'{media}{AS}PartialObjectMetadataList'))[0] == 406

@@ -29,6 +29,13 @@ async def application(request: web.BaseRequest) -> web.Response:
             )
         case '/large':
             return web.Response(body=PAGE + bytes(PAGE_BYTES_MAX), content_type='text/html')
+        case '/part':
+            return web.Response(
+                status=206,
+                body=PAGE,
+                content_type='text/html',
+                headers={'Content-Range': f'bytes 0-{len(PAGE) - 1}/99'},
+            )
         case '/text':
             return web.Response(body=PAGE, content_type='text/plain')
     cors = {'Access-Control-Allow-Origin': '*', 'Access-Control-Max-Age': '5'}
@@ -55,7 +62,7 @@ async def test_a_browsers_redirects_and_links_stay_behind_the_proxy(api: Any, pr
         assert await reply.read() == PAGE.replace(b'/x', f'{prefix}/x'.encode())
     assert (await api.call('HEAD', f'{prefix}/login')).status == 200
     assert (await api.post(prefix, b'', allow_redirects=False)).status == 302, 'only reads get the slash by a redirect'
-    for path, body in (('/text', PAGE), ('/large', PAGE + bytes(PAGE_BYTES_MAX))):
+    for path, body in (('/text', PAGE), ('/part', PAGE), ('/large', PAGE + bytes(PAGE_BYTES_MAX))):
         async with api.session.get(api.base + prefix + path) as reply:
             assert await reply.read() == body
 
@@ -186,3 +193,33 @@ async def test_a_client_that_expects_100_continue_is_asked_for_its_body(api: Any
         request = api.session.post(api.base + path, json={'metadata': {'name': 'n'}}, expect100=True)
         async with asyncio.timeout(20), request as reply:
             assert reply.status == status
+
+
+async def test_a_port_is_written_in_at_most_six_ascii_digits(api: Any, prefix: str) -> None:
+    port = prefix.removesuffix('/proxy').rpartition(':')[2]
+    arabic = ''.join(chr(0x660 + int(digit)) for digit in port)
+    for written, status in {port.zfill(6): 200, port.zfill(7): 400, arabic: 400}.items():
+        assert (await api.get(f'{PODS}/proxy-public:{written}/proxy/x')).status == status, written
+
+
+async def test_a_pod_at_a_port_that_the_machine_does_not_serve_is_reached_only_through_its_node(
+    api: Any, prefix: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr('kapi.server.handlers.proxy.is_served', lambda _: False)
+    refused = await api.get(f'{prefix}/x')
+    assert (refused.status, refused.json['message']) == (400, 'pod proxy-public does not have a host assigned')
+
+
+@pytest.mark.usefixtures('prefix')
+async def test_a_response_without_a_type_gets_the_one_that_its_first_bytes_show(
+    api: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def untyped(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await reader.readuntil(b'\r\n\r\n')
+        writer.write(b'HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 5\r\n\r\nplain')
+        writer.close()
+
+    monkeypatch.setattr('kapi.server.relay.SNIFF_WAIT_S', None)
+    async with await asyncio.start_server(untyped, '127.0.0.1', 0) as server:
+        reply = await api.get(f'{PODS}/proxy-public:{server.sockets[0].getsockname()[1]}/proxy/x')
+    assert (reply.headers['Content-Type'], reply.text) == ('text/plain; charset=utf-8', 'plain')

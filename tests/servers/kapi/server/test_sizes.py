@@ -120,3 +120,12 @@ async def test_too_many_values_are_refused_before_they_are_built(api):
 async def test_the_number_of_containers_is_the_first_cause(api):
     reply = await api.post(PODS, {'metadata': {'name': 'a'}, 'spec': {'containers': [{}] * 2_000}})
     assert '128' in reply.json['details']['causes'][0]['message']
+
+
+async def test_an_object_that_an_earlier_release_stored_too_deeply_is_listed_without_indentation(world, custom):
+    await custom.declare(definition())
+    head = b'{"kind":"CronTab","apiVersion":"stable.example.com/v1","metadata":{"name":"x","namespace":"default"}'
+    key = '/registry/stable.example.com/crontabs/default/x'
+    await world.server.storage.create(key, b'%b,"spec":%b}' % (head, nested(253)))
+    listed = await custom.api.get(custom.path, params={'pretty': 'true'})
+    assert listed.json['items'][0]['spec'] == orjson.loads(nested(253))

@@ -36,7 +36,7 @@ async def spdy(request: web.BaseRequest) -> web.StreamResponse:
 
 @pytest.fixture
 async def agent(authority: Any) -> AsyncIterator[SimpleNamespace]:
-    """Answers log and exec requests; `.seen` is what it was asked."""
+    """Answers log and exec requests; `.seen` is what it was asked. From 400 on, `tailLines` is its status."""
     seen: list[Any] = []
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
@@ -51,6 +51,8 @@ async def agent(authority: Any) -> AsyncIterator[SimpleNamespace]:
                 await socket.send_bytes(b'\x01' + message.data[1:])
                 await socket.close()
             return socket
+        if (status := int(request.query.get('tailLines', 0))) >= 400:
+            return web.Response(status=status, text='the agent refuses\n')
         response = web.StreamResponse()
         response.enable_chunked_encoding()
         await response.prepare(request)
@@ -221,3 +223,11 @@ async def test_an_unreachable_agent_is_reported(api: Any, authority: Any) -> Non
     assert answer.status == 500
     assert b'error dialing backend: dial tcp 127.0.0.1:1' in await answer.body(4000)
     answer.connection.close()
+
+
+async def test_an_agents_refusal_of_a_log_keeps_its_text_and_a_status_that_clients_act_on(api: Any) -> None:
+    await run_pod(api)
+    for sent, status in {400: 400, 404: 404, 429: 429, 403: 500}.items():
+        refused = await api.get(f'{PODS}/p/log?container=a&tailLines={sent}')
+        assert refused.status == status
+        assert refused.json['message'].endswith('the agent refuses')

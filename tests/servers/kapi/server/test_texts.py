@@ -93,6 +93,12 @@ async def test_input_that_is_or_would_become_too_large_is_refused(api: Any) -> N
     assert (await api.post(WRITE, b'[' * 254 + b']' * 254)).status == 200
 
 
+async def test_the_index_of_a_document_may_have_as_many_digits_as_the_limit_of_values(api: Any) -> None:
+    index = '0' * len(str(VALUES_MAX))
+    assert (await api.post(f'{LOCATE}?document={index}&field=kind', HEAD.encode())).json['places'][0]['line'] == 2
+    assert (await api.post(f'{LOCATE}?document=0{index}&field=kind', HEAD.encode())).status == 400
+
+
 async def test_a_wrong_request_is_refused(api: Any) -> None:
     for route, body in (
         (WRITE, b'{'),

@@ -10,8 +10,10 @@ import yaml
 from kapi.why import remedies
 from kapi.why.peers import seeks_an_ingress
 from kapi.why.ports import mismatch
+from kclient.errors import ApiError
 from kcore.contracts.ingress import GATEWAYS, HTTPROUTES, INGRESSES
-from kcore.meta.gvk import EVENTS, NODES
+from kcore.meta.gvk import EVENTS, NODES, PODS
+from kubeling.testing import Cluster
 from tests.support.kapi.why.stage import WEB, Stage, make, pod, service, workload
 
 pytestmark = pytest.mark.kubeling
@@ -251,3 +253,44 @@ async def test_why_advises_deleting_the_broken_old_pod_that_a_stateful_set_waits
     assert 'earlier template' not in await cluster.says('sts/web', 'could not be pulled')
     await cluster.set_up(workload(1, 'StatefulSet'))
     await cluster.says('sts/web', 'earlier template', '`kctl delete pod web-0 -n default`')
+
+
+async def test_an_invalid_write_is_a_problem_only_while_the_object_is_missing(cluster):
+    async def severities():
+        findings = (await cluster.ask('why/api/v1/namespaces/default/configmaps/a'))['findings']
+        return [finding['severity'] for finding in findings if finding['reason'] == 'Invalid']
+
+    with pytest.raises(ApiError):
+        await cluster.apply(make('ConfigMap', 'a', data={'?': ''}))
+    await cluster.clock.advance('1s')
+    assert await severities() == ['problem']
+    await cluster.set_up(make('ConfigMap', 'a'), wait='1s')
+    with pytest.raises(ApiError):
+        await cluster.apply(make('ConfigMap', 'a', data={'?': ''}))
+    await cluster.clock.advance('1s')
+    assert await severities() == ['info']
+
+
+async def test_the_eviction_of_a_deleted_pod_is_shown_only_to_those_who_may_read_its_history(cluster):
+    await cluster.set_up(pod({'nodeSelector': {'no': 'node'}}), *role('pods'), wait='1s')
+    status = {'phase': 'Failed', 'reason': 'Evicted', 'message': 'hunter2'}
+    await cluster.client.patch(PODS, 'x', {'status': status}, 'default', subresource='status')
+    await cluster.delete('pod/x')
+    await cluster.clock.advance('1s')
+    assert 'hunter2' not in await cluster.says('pod/x', 'was deleted', **EVE)
+    await cluster.set_up(*role('pods', 'pods/history'), wait='1s')
+    await cluster.says('pod/x', 'was evicted', 'hunter2', **EVE)
+
+
+class OldestStage(Stage):
+    def __init__(self) -> None:
+        Cluster.__init__(self, seed=1, kubernetes='1.33')
+
+
+async def test_a_taint_is_named_to_everybody_in_a_release_whose_scheduler_names_it():
+    async with OldestStage() as cluster:
+        for node in ('node-1', 'node-2'):
+            await cluster.patch(f'node/{node}', {'spec': {'taints': [{'key': 'gpu', 'effect': 'NoSchedule'}]}})
+        await cluster.set_up(pod(), *role('pods'), wait='1s')
+        text = await cluster.says('pod/x', '{gpu: }', 'may not list nodes', **EVE)
+        assert 'untolerated taint(s)' not in text

@@ -83,3 +83,13 @@ async def test_a_full_cache_forgets_its_oldest_token_and_only_for_one_that_it_ke
         inner.result = None if token == 'unknown' else ADA
         await cache.authenticate_token(token, ['api'])
     assert inner.asked == ['a', 'b', 'unknown', 'c', 'a']
+
+
+@pytest.mark.parametrize(('bytes_max', 'asked'), [(2_256, 'abca'), (2_255, 'abacba')])
+async def test_a_cache_of_large_users_forgets_its_oldest_beyond_the_limit_of_bytes(monkeypatch, bytes_max, asked):
+    monkeypatch.setattr('kapi.authn.bearer.CACHED_BYTES_MAX', bytes_max)
+    inner = Always(TokenInfo(User('x' * 1_000), ('api',)))  # it counts as 1,128 bytes
+    cache = TokenCache(inner, SimClock(), accepted_s=10, unknown_s=0)
+    for token in 'abacba':
+        await cache.authenticate_token(token, ['api'])
+    assert ''.join(inner.asked) == asked

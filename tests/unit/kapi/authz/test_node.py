@@ -6,7 +6,7 @@ from typing import NamedTuple
 import pytest
 
 from kapi.authn.user import User
-from kapi.authz.node import NodeAuthorizer
+from kapi.authz.node import AS_AGENT, NodeAuthorizer
 from kapi.authz.union import AccessRequest, Decision
 from kapi.storage.base import StorageUnavailable
 from kcore.features.gates import DEFAULT, gates_of
@@ -296,3 +296,15 @@ async def test_a_node_reads_the_secret_of_a_known_pod_while_the_store_is_down(ca
     assert not await allows(request('list', 'secrets', ''))
     with pytest.raises(StorageUnavailable):
         await allows(request('get', 'secrets', 'elm'))
+
+
+async def test_a_node_reads_the_name_servers_configmap_as_a_kubelet_once_its_pod_mounts_it(cache):
+    authorizer = NodeAuthorizer(cache, DEFAULT)
+    asked = request('get', 'configmaps', 'coredns', namespace='kube-system')
+    assert await authorizer.decide(asked) is AS_AGENT
+    spec = {'nodeName': 'oak', 'volumes': [{'configMap': {'name': 'coredns'}}]}
+    await store(cache, 'pods/kube-system/dns', {'metadata': {'name': 'dns', 'namespace': 'kube-system'}, 'spec': spec})
+    await cache.fresh()
+    decision = await authorizer.decide(asked)
+    assert decision.verdict == 'allow'
+    assert decision is not AS_AGENT

@@ -1,5 +1,6 @@
 """A write keeps a Service's ports and its share of a quota if it is stored or may be, and gives them back otherwise."""
 
+import socket
 from functools import partial
 
 import pytest
@@ -124,3 +125,26 @@ async def test_a_range_gives_each_address_once_but_its_ends_and_that_of_the_api_
     assert sorted(service['spec']['clusterIP'] for service in created) == given
     with pytest.raises(InternalError, match='range is full'):
         await services.create()
+
+
+@pytest.fixture
+def foreign_port(services, registry, cache, env):
+    """The only node port of the range, at which another program of the node's machine listens."""
+    with socket.create_server(('127.0.0.1', 0)) as program:
+        port = program.getsockname()[1]
+        registry.hooks['services'] = ServiceAddresses(cache, env, '10.96.0.0/24', range(port, port + 1), '127.0.0.1')
+        yield port
+
+
+async def test_a_node_port_at_which_another_program_listens_is_neither_picked_nor_given(services, cache, foreign_port):
+    with pytest.raises(InternalError, match='range is full'):
+        await services.create(spec={'type': 'NodePort', 'ports': [{'port': 80}]})
+    with pytest.raises(InvalidObject, match="already allocated to another program of the node's machine"):
+        await services.create(spec=on(foreign_port))
+    assert await taken(cache) == []
+
+
+async def test_a_stored_service_gets_no_address_of_a_family_without_a_range(cache, env):
+    service = {'metadata': {'name': 'a', 'namespace': 'shop'}, 'spec': {'ipFamilies': ['IPv4', 'IPv6']}}
+    await ServiceAddresses(cache, env, '10.96.0.0/30', range(30000, 30010)).claim(service, None, dry_run=False)
+    assert service['spec']['clusterIPs'] == ['10.96.0.2']
