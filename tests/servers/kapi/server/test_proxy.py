@@ -223,3 +223,12 @@ async def test_a_response_without_a_type_gets_the_one_that_its_first_bytes_show(
     async with await asyncio.start_server(untyped, '127.0.0.1', 0) as server:
         reply = await api.get(f'{PODS}/proxy-public:{server.sockets[0].getsockname()[1]}/proxy/x')
     assert (reply.headers['Content-Type'], reply.text) == ('text/plain; charset=utf-8', 'plain')
+
+
+async def test_an_upgrade_to_a_tenants_pod_is_dialled_only_through_the_pods_network(api: Any, prefix: str) -> None:
+    await api.post('/api/v1/nodes', {'metadata': {'name': 'n'}, 'status': {'nodeInfo': {'kubeletVersion': 'v1.33.4'}}})
+    await api.post(f'{PODS}/proxy-public/binding', {'metadata': {'name': 'proxy-public'}, 'target': {'name': 'n'}})
+    labels = {'pod-security.kubernetes.io/enforce': 'baseline'}
+    await api.patch('/api/v1/namespaces/default', {'metadata': {'labels': labels}})
+    refused = await api.get(f'{prefix}/x', headers={'Connection': 'Upgrade', 'Upgrade': 'websocket'})
+    assert 'address not allowed' in refused.text
