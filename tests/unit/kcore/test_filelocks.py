@@ -1,6 +1,7 @@
 """Locks on files. Two opens of a path exclude each other as two processes do."""
 
 import contextlib
+import fcntl
 from pathlib import Path
 
 import pytest
@@ -33,3 +34,19 @@ def test_a_wait_is_announced_only_if_another_holder_is_in_the_way(tmp_path: Path
             assert waits == ['waiting']
             with pytest.raises(BlockingIOError), locked(path, shared=True, wait=False):
                 pass
+
+
+def test_a_lock_without_an_announcement_waits_for_the_other_holder(tmp_path: Path, monkeypatch):
+    flock = fcntl.flock
+    path = tmp_path / 'lock'
+    with contextlib.ExitStack() as other:
+
+        def release_once_waiting(fd: int, kind: int) -> None:
+            if not kind & fcntl.LOCK_NB:
+                other.close()
+            flock(fd, kind)
+
+        other.enter_context(locked(path, shared=True))
+        monkeypatch.setattr(fcntl, 'flock', release_once_waiting)
+        with locked(path), pytest.raises(BlockingIOError), locked(path, shared=True, wait=False):
+            pass

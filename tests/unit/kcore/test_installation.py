@@ -48,3 +48,27 @@ def test_edited_sources_bytecode_and_the_same_files_again_are_no_change(tmp_path
 
 def test_the_installation_of_this_process_is_unchanged():
     assert installation.explained('it failed') == 'it failed'
+
+
+def test_a_process_that_runs_from_a_copy_misses_only_the_files_of_that_copy(tmp_path, monkeypatch):
+    monkeypatch.setattr(installation, 'LOADED', installed(tmp_path / 'venv'))
+    copy = tmp_path / 'copy'
+    shutil.copytree(tmp_path / 'venv/lib/kcore', copy / 'kcore')
+    monkeypatch.setattr(installation.own_code, 'root', lambda: str(copy))
+    recorded = installation.Installation(**installation.record())
+    assert recorded.change() == ''
+    (tmp_path / 'venv/lib/kcore/__init__.py').write_text("__version__ = '2'")
+    assert installation.explained('it failed') == 'it failed'
+    shutil.rmtree(copy)
+    assert installation.explained('it failed') == f'it failed. {installation.NOTICE}'
+    assert recorded.change() == f'{copy}/kcore/__init__.py is gone'
+
+
+def test_a_process_without_a_copy_is_broken_by_another_build(tmp_path, monkeypatch):
+    loaded = installed(tmp_path / 'venv')
+    monkeypatch.setattr(installation, 'LOADED', loaded)
+    monkeypatch.setattr(installation.kcore, '__file__', loaded.package)
+    monkeypatch.setattr(installation.own_code, 'root', lambda: str(tmp_path / 'venv/lib'))
+    assert not installation.is_broken()
+    (tmp_path / 'venv' / RECORD).write_text('a.py,sha256=other,1\n')
+    assert installation.is_broken()
