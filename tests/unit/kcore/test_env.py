@@ -41,7 +41,8 @@ def test_a_pipe_is_read_for_one_byte_beyond_the_limit() -> None:
 def test_overwrite_keeps_the_file_only_if_one_sector_holds_the_whole_change(tmp_path: Path) -> None:
     target = tmp_path / 'state'
     ENV.disk.overwrite(target, b'old')
-    for data, is_in_place in [(b'new', True), (b'no', False), (b'a' * 513, False), (b'b' * 513, False)]:
+    within = [(b'new', True), (b'no', False), (b'a' * 512, False), (b'b' * 512, True)]
+    for data, is_in_place in [*within, (b'a' * 513, False), (b'b' * 513, False)]:
         before = target.stat().st_ino
         ENV.disk.overwrite(target, data)
         assert target.read_bytes() == data

@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from kcore.ports import bind_error
+from kcore.ports import bind_error, is_taken, spare_address
 
 pytestmark = pytest.mark.needs('linux')
 HOST = '127.0.0.1'
@@ -41,3 +41,18 @@ def test_a_connection_that_outlives_its_server_does_not_hold_the_port():
     ):
         server.close()
         assert bind_error(socket.SOCK_STREAM, *accepted.getsockname()) == 0
+
+
+@pytest.mark.parametrize(
+    ('protocol', 'is_of_cluster', 'taken'),
+    [('TCP', False, {'TCP'}), ('UDP', False, {'UDP'}), ('TCP', True, set()), ('UDP', True, set())],
+)
+def test_only_a_program_outside_the_cluster_takes_a_port(protocol, is_of_cluster, taken):
+    address = spare_address()  # stands for a server on all addresses, which the trial of UDP looks for
+    with socket.socket(type=socket.SOCK_STREAM if protocol == 'TCP' else socket.SOCK_DGRAM) as server:
+        server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, is_of_cluster)
+        server.bind((address, 0))
+        if protocol == 'TCP':
+            server.listen()
+        port = server.getsockname()[1]
+        assert {each for each in (protocol, 'SCTP') if is_taken(address, port, each)} == taken
