@@ -222,3 +222,24 @@ def test_forced_applies_leave_exactly_what_the_managers_last_asked_for(steps):
     asked = {p for spec in last.values() for p in fieldsets.leaves({'spec': spec}, SCHEMA)}
     items = {p for p in got if p[-1].startswith('k:')}
     assert {p for p in got if got[p] not in ({}, [], None)} | items <= asked
+
+
+@pytest.mark.parametrize(
+    ('count', 'key_chars', 'reported'),
+    [(999, 4, 999), (1_001, 4, 1_000), (6, 256 * 1024 - len('f:metadataf:labelsf:'), 4)],
+    ids=['all', 'too many', 'too long'],
+)
+def test_the_conflicts_of_an_apply_are_limited_in_number_and_in_size(count, key_chars, reported):
+    keys = [str(n).zfill(key_chars) for n in range(count)]
+    live = applied(None, thing(labels=dict.fromkeys(keys, 'a')))
+    result = apply(live, thing(labels=dict.fromkeys(keys, 'b')), SCHEMA, B, LATER)
+    assert len(result.conflicts) == reported
+
+
+@pytest.mark.parametrize('others', [3, 20])
+def test_a_field_left_out_stays_if_any_of_many_managers_owns_it(others):
+    shared = {f'l{n}': '' for n in range(others)}
+    live = applied(None, thing(labels=shared | {'alone': '', 'kept': ''}))
+    for key in shared:
+        live = applied(live, thing(labels={key: ''}), Manager(key, 'Apply', 'v1'))
+    assert applied(live, thing(labels={'kept': ''}))['metadata']['labels'] == shared | {'kept': ''}

@@ -86,3 +86,11 @@ def test_trees_unite_and_subtract_as_their_sets_do(ours, theirs):
 
 def test_a_change_from_1_to_true_counts_as_a_change_of_the_field():
     assert changes({'a': {'b': 1, 'c': 1}}, {'a': {'b': True, 'c': 1}}, ANY) == ({'f:a': {'f:b': {}}}, None)
+
+
+def test_any_number_of_sets_unite_and_the_empty_ones_add_nothing():
+    paths = [('f:a',), ('f:a', 'f:b'), ('f:c', 'f:d'), ('f:c', 'f:e'), ('f:f',)]
+    trees = [fieldsets.encode({path}) for path in paths]
+    for count in range(1, len(paths) + 1):
+        assert fieldsets.union_of([None, None, *trees[:count], None]) == fieldsets.encode(set(paths[:count]))
+    assert fieldsets.union_of([]) is fieldsets.union_of([None, None]) is None

@@ -72,3 +72,19 @@ def test_later_releases_refuse_only_an_item_that_has_none_of_its_keys():
     assert misfits({'ports': [{'protocol': 'UDP'}]}, SCHEMA, some_keys=True) == []
     [error] = misfits({'named': [{}]}, SCHEMA, some_keys=True)
     assert error.endswith('omits all key fields ["name"] (and doesn\'t have default values for any key fields)')
+
+
+@pytest.mark.parametrize(('count', 'reported'), [(99, 99), (100, 100), (250, 100)])
+def test_only_the_first_hundred_misfits_are_reported(count, reported):
+    def places(value, schema):
+        return [error.partition(':')[0] for error in misfits(value, schema)]
+
+    assert places({f'x{n}': 1 for n in range(count)}, SCHEMA) == [f'.x{n}' for n in range(reported)]
+    assert places([1] * count, SCHEMA.fields['plain']) == [f'[{n}]' for n in range(reported)]
+
+
+def test_a_long_key_is_cut_in_the_path_of_a_misfit():
+    key = 'k' * 600
+    [in_map, in_list] = misfits({'labels': {key: 1}, 'named': [{'name': key, 'foo': 1}]}, SCHEMA)
+    assert in_map.startswith(f'.labels.{key[:512]}: ')
+    assert in_list == f'.named[name="{key[:505]}.foo: field not declared in schema'

@@ -96,3 +96,16 @@ def test_unreadable_managed_fields_change_nothing(wrong):
     live = applied(None, thing({'replicas': 1}))
     (entry,) = live['metadata']['managedFields']
     assert written(live, [{**entry, 'manager': 'new', **wrong}])['metadata']['managedFields'] == [entry]
+
+
+def test_the_repeated_entries_of_an_updater_become_one_and_the_others_stay():
+    live = applied(None, thing({'replicas': 1}, labels=dict.fromkeys('wxyz', '')))
+    (entry,) = live['metadata']['managedFields']
+    live['metadata']['managedFields'] += [
+        entry | {'manager': 'editor', 'operation': 'Update', 'fieldsV1': {'f:metadata': {'f:labels': {f'f:{key}': {}}}}}
+        for key in 'xyz'
+    ]
+    new = written(live, None, replicas=2)
+    assert [e['manager'] for e in new['metadata']['managedFields']] == ['a', 'editor']
+    assert owner_paths(new, 'editor') == {'.spec.replicas', *(f'.metadata.labels.{key}' for key in 'xyz')}
+    assert owner_paths(new, 'a') == {f'.metadata.labels.{key}' for key in 'wxyz'}
