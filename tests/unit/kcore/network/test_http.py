@@ -105,3 +105,15 @@ async def test_the_client_of_probes_and_proxies_takes_header_lines_that_end_with
     url = f'http://127.0.0.1:{backend.sockets[0].getsockname()[1]}/'
     async with backend, http.session(Env.real()) as session, session.get(url) as response:
         assert (response.headers['X-A'], await response.read()) == ('1', b'ok')
+
+
+async def test_a_malformed_head_is_an_error_although_a_good_response_follows_it():
+    async def answer(reader, writer):
+        await reader.readuntil(b'\r\n\r\n')
+        writer.write(b'HTTP/1.1 two OK\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok')
+        writer.close()
+
+    backend = await asyncio.start_server(answer, '127.0.0.1', 0)
+    async with backend, http.session(Env.real()) as session:
+        with pytest.raises(aiohttp.ClientResponseError, match='two'):
+            await session.get(f'http://127.0.0.1:{backend.sockets[0].getsockname()[1]}/')
