@@ -122,3 +122,34 @@ def test_settings_may_override_what_they_merge_and_stand_between_separators():
 def test_an_error_names_what_an_editor_or_a_web_page_has_left_in_the_text(text, said):
     assert said in refusal(goyaml.load, text.encode())
     assert said in refusal(goyaml.load_settings, text)
+
+
+@pytest.mark.parametrize('value', [b'bytes', {1}, 1j])
+def test_a_value_that_json_lacks_is_not_written(value):
+    with pytest.raises(TypeError, match=f'YAML cannot have a value of type {type(value).__name__}'):
+        goyaml.dump({'a': [value]})
+
+
+def test_scalars_are_written_as_json_has_them_and_a_float_beyond_the_integers_stays_one():
+    assert goyaml.dump([None, True, 3, 2.0, 1e30, (), {}]) == '- null\n- true\n- 3\n- 2\n- 1e+30\n- []\n- {}\n'
+
+
+def test_keys_are_sorted_unless_their_order_is_asked_for():
+    assert goyaml.dump({'b': 1, 'a': 2}) == ''.join(goyaml.dump_in_pieces({'b': 1, 'a': 2})) == 'a: 2\nb: 1\n'
+    assert goyaml.dump({'b': 1, 'a': 2}, sort_keys=False) == 'b: 1\na: 2\n'
+
+
+@pytest.mark.parametrize(('depth', 'is_block'), [(63, True), (64, False)])
+def test_deeply_nested_lines_are_quoted_so_that_their_indentation_does_not_multiply_the_size(depth, is_block):
+    value = 'a\nb\n'
+    for _ in range(depth):
+        value = [value]
+    written = goyaml.dump(value)
+    assert ('|' in written) == is_block
+    assert goyaml.load(written) == value
+
+
+def test_a_large_document_is_written_in_a_few_pieces():
+    pieces = list(goyaml.dump_in_pieces(['a' * 20] * 5_000))
+    assert [bool(piece) for piece in pieces] == [True] * 3
+    assert ''.join(pieces) == f'- {"a" * 20}\n' * 5_000

@@ -195,3 +195,16 @@ async def test_shielded_work_outlives_its_caller_and_then_fails_in_silence():
     del work, caller
     gc.collect()
     assert reports == []
+
+
+async def test_shielded_work_that_is_cancelled_after_its_caller_ends_in_silence():
+    reports = []
+    loop = asyncio.get_running_loop()
+    loop.set_exception_handler(lambda _, report: reports.append(report))
+    work = loop.create_future()
+    caller = asyncio.create_task(tasks.shielded(work))
+    await asyncio.sleep(0)
+    await stop(caller)
+    assert work.cancel()
+    await asyncio.sleep(0)
+    assert reports == []
