@@ -153,3 +153,17 @@ def test_a_large_document_is_written_in_a_few_pieces():
     pieces = list(goyaml.dump_in_pieces(['a' * 20] * 5_000))
     assert [bool(piece) for piece in pieces] == [True] * 3
     assert ''.join(pieces) == f'- {"a" * 20}\n' * 5_000
+
+
+def test_a_long_line_is_not_folded_and_its_letters_are_not_escaped():
+    text = 'é ' * 100 + 'é'
+    assert goyaml.dump({'a': text}) == f'a: {text}\n'
+
+
+@pytest.mark.parametrize('text', ['[1, 2, 3, 4]', '[[1], [2]]', '[&a [1], *a]', '[1, 2, 3, 4]\n---\n[1, 2, 3, 4]'])
+def test_each_document_may_have_as_many_values_as_the_limit_and_no_more(text):
+    def load(values_max):
+        return list(goyaml.load_all_leniently(text, pytest.fail, values_max=values_max))
+
+    assert load(5) == list(goyaml.load_all(text))
+    assert 'too many values: YAML may have 4' in refusal(load, 4)

@@ -9,6 +9,7 @@ import pytest
 import structlog
 
 from kcore import log
+from kcore.escaping import EscapingStream
 
 
 def test_a_traceback_on_a_terminal_shows_no_local_variables(monkeypatch):
@@ -48,3 +49,13 @@ def test_a_record_of_asyncio_is_one_json_line_and_a_closed_connection_is_no_erro
     line = json.loads(stream.getvalue())
     assert line.items() >= {'level': level, 'logger': 'asyncio', 'message': message, 'component': 'x'}.items()
     assert cause in line['exception']
+
+
+@pytest.mark.parametrize(('kind', 'has_colours'), [(io.TextIOWrapper, True), (EscapingStream, False)])
+def test_a_stream_that_would_spell_out_the_colours_gets_none(monkeypatch, kind, has_colours):
+    monkeypatch.setattr(sys, 'stderr', stream := kind(io.BytesIO(), 'utf-8'))
+    log.setup('x', json=False, final=False)
+    structlog.get_logger().info('started')
+    written = stream.buffer.getvalue()
+    assert b'started' in written
+    assert (b'[0m' in written) == has_colours

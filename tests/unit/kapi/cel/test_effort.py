@@ -66,3 +66,10 @@ def test_a_comparison_spends_the_meter_on_nested_items_too(walk, inner):
 )
 def test_values_are_equal_if_all_their_parts_are(left, right, expected):
     assert Budget(DEFAULT).evaluate(f'[{left} == {right}, {right} == {left}]', {}) == [expected, expected]
+
+
+@pytest.mark.parametrize('source', ['"%s".format([[long]])', 'long in many', 'nested.flatten()'])
+def test_work_that_the_price_of_a_call_leaves_out_is_spent_of_the_meter(source):
+    names = {'long': 'x' * 40_960, 'many': ['a'] * 1_000, 'nested': [[0] * 10_000]}
+    with METER.set(Meter(cost(source, **names) + 5_000)), pytest.raises(Exhausted):
+        cost(source, **names)
