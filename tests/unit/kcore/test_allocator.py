@@ -352,3 +352,12 @@ def test_the_newest_class_backs_an_extended_resource():
 def test_a_selector_is_evaluated_as_the_clusters_release_does(expression, release, is_allocated):
     found = names([device_slice(gpus(1))], claim('c', device_request(expression)), release=release)
     assert (found == 'g0') if is_allocated else ('CEL runtime error' in found)
+
+
+@pytest.mark.parametrize(
+    ('expression', 'is_advised'), [('{"a": true}.b', True), ('[true][1]', False), ('1 / 0 == 1', False)]
+)
+def test_optional_chaining_is_advised_only_for_a_missing_key(expression, is_advised):
+    found = names([device_slice(gpus(1))], claim('c', device_request(expression)), release='1.37')
+    assert 'CEL runtime error' in found
+    assert ('optional chaining' in found) == is_advised

@@ -185,3 +185,9 @@ def test_another_user_looks_in_its_home_and_refuses_a_folder_that_root_has_left_
     folder.mkdir(0o755, parents=True)
     assert user.start() == user.site
     assert f'other users can write to {folder}' in capsys.readouterr().err
+
+
+def test_a_checkout_gets_no_copy(user):
+    shutil.rmtree(user.site / f'kubeling-{__version__}.dist-info')
+    assert user.start() == user.site
+    assert list(user.home.iterdir()) == []

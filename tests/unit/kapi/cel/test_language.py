@@ -198,3 +198,9 @@ def test_no_cel_function_leaks_a_python_exception():
                         overload.call(*given)
                         calls += 1
     assert calls > 1_000
+
+
+def test_the_literals_of_an_expression_are_checked_only_once_its_types_are_right():
+    with pytest.raises(CompileError, match='undeclared reference') as refusal:
+        check("[1, 'a'] == absent", {}, NEW)
+    assert 'expected type' not in str(refusal.value)
