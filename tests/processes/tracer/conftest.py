@@ -2,6 +2,7 @@ from functools import partial
 
 import pytest
 
+from tests.support.tracer.networked import in_pod
 from tests.support.tracer.running import busybox_layer, fingerprint, traced
 
 
@@ -18,3 +19,9 @@ def layer(tmp_path_factory):
 def inside(tmp_path, layer):
     """Runs a function as the first process of a container, and returns its result."""
     return partial(traced, tmp_path, [layer])
+
+
+@pytest.fixture
+def networked(tmp_path):
+    """Runs a function as a pod with a network, on a machine of its own, and returns its result."""
+    return partial(in_pod, tmp_path)
