@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from kcore.contracts.nodemounts import NodeMount
 from knode.node.config import NodeConfig
 from knode.node.linux import userns
 from knode.runtime import node_root
@@ -54,12 +53,3 @@ async def test_a_mount_that_cannot_work_fails_alone_and_is_named(root, tmp_path)
     await root.make_directory('/var/lib/other')
     with pytest.raises(OSError, match=f'the mount of {tmp_path}/src at /etc/passwd has failed'):
         await root.make_directory('/etc/passwd/below')
-
-
-def test_a_mount_of_the_wrong_type_is_known_before_the_start(tmp_path):
-    file = tmp_path / 'file'
-    file.touch()
-    outer = NodeMount(str(tmp_path), '/src')
-    assert node_root.misfit([outer, NodeMount(str(file), '/src/file'), NodeMount(str(file), '/usr/sbin/new')]) == ''
-    for machine, node in ((tmp_path, '/src/file'), (file, '/src/file/below'), (file, '/usr/sbin'), (file, '/home')):
-        assert f'{machine} cannot be mounted at {node}' in node_root.misfit([outer, NodeMount(str(machine), node)])

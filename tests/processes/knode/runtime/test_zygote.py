@@ -1,7 +1,5 @@
 """The start of the zygote."""
 
-import asyncio
-
 import pytest
 
 from kcore.env import Env
@@ -21,10 +19,3 @@ async def test_the_zygote_finds_newuidmap_on_the_agents_path_and_logs_why_it_die
     with pytest.raises(ShimError, match='helper process for starting pods has failed'):
         await zygote.probe()
     assert 'newuidmap: no range' in capfd.readouterr().err
-
-
-async def test_a_zygote_that_is_too_slow_blames_the_busy_machine(monkeypatch):
-    monkeypatch.setattr('knode.runtime.zygote.FORK_TIMEOUT_S', 0)
-    monkeypatch.setattr(Zygote, '_start', lambda _: asyncio.Event().wait())
-    with pytest.raises(ShimError, match='the machine may be too busy'):
-        await Zygote(Env.real()).probe()

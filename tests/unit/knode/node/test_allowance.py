@@ -120,3 +120,16 @@ def test_a_capacity_in_the_settings_replaces_only_that_measured_one(inside, env,
     described = describe_machine(NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path, **given), env)
     offered = {'cpu': described.cpu, 'memory': described.memory, 'ephemeral_storage': described.storage}
     assert offered == {'cpu': '1500m', 'memory': '1048576Ki', 'ephemeral_storage': '2Ki'} | given
+
+
+def test_a_group_of_version_1_without_cpu_accounting_is_charged_with_the_processors_time(inside, monkeypatch):
+    monkeypatch.setattr(psutil, 'cpu_times', lambda percpu: [SimpleNamespace(user=1.0)] * 4)
+    allowed = inside({'cpu.cfs_quota_us': 150_000, 'cpu.cfs_period_us': 100_000}, unified=False)
+    assert (allowed.cpu_milli, allowed.used_cpu_ns()) == (1500, 4_000_000_000)
+
+
+@pytest.mark.parametrize(('counted', 'milli'), [(6, 6000), (None, 1000)])
+def test_a_mac_offers_all_its_processors_and_at_least_one(monkeypatch, counted, milli):
+    monkeypatch.setattr(allowance, 'sys', SimpleNamespace(platform='darwin'))
+    monkeypatch.setattr('os.cpu_count', lambda: counted)
+    assert Allowance(Hierarchies(False), '').cpu_milli == milli

@@ -1,5 +1,6 @@
 """The connections that a node refuses or cuts because their machine was removed."""
 
+import asyncio
 from datetime import UTC, datetime
 from unittest import mock
 
@@ -41,3 +42,28 @@ async def test_a_removal_cuts_the_connections_that_its_machine_still_has(env):
     with revocations.guarding(revoked), revocations.guarding(other):
         listed.apply([Put(REMOVED)])
     assert [one.abort.call_count for one in connections] == [0, 1, 0]
+
+
+async def test_callers_wait_for_the_list_of_removed_machines(monkeypatch):
+    monkeypatch.setattr('knode.node.revoked.PATIENCE_S', None)
+    arrived = asyncio.Event()
+    asking = asyncio.Event()
+
+    async def synced():
+        asking.set()
+        await arrived.wait()
+
+    waiting = asyncio.ensure_future(Revocations(mock.Mock(synced=synced)).known())
+    await asyncio.wait([waiting, asyncio.ensure_future(asking.wait())], return_when=asyncio.FIRST_COMPLETED)
+    assert not waiting.done()
+    arrived.set()
+    await waiting
+
+
+async def test_after_one_wait_in_vain_no_caller_waits_for_the_list_again(monkeypatch):
+    monkeypatch.setattr('knode.node.revoked.PATIENCE_S', 0)
+    never = mock.Mock(side_effect=asyncio.get_running_loop().create_future)
+    revocations = Revocations(mock.Mock(synced=never))
+    await revocations.known()
+    await revocations.known()
+    assert never.call_count == 1

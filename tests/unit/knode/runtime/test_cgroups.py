@@ -185,3 +185,24 @@ def test_groups_are_made_only_in_what_is_delegated(tmp_path, own, systemd, paren
 )
 def test_the_capability_table_reports_each_controller(controllers, text):
     assert capabilities.limits(controllers.split()) == text
+
+
+def test_a_machine_without_control_groups_has_no_hierarchy():
+    assert mounted('22 1 8:1 / / rw - ext4 /dev/sda1 rw\n', '') == Hierarchies(False)
+
+
+@pytest.mark.parametrize(('top', 'roots'), [({'cgroup.procs': '1\n'}, ['k']), ({}, [])], ids=['root', 'no group'])
+def test_the_machines_root_group_hands_controllers_down_although_it_has_processes(tmp_path, top, roots):
+    (tmp_path / 'shell').mkdir()
+    for name, text in ({'shell/cgroup.type': '', 'shell/cgroup.procs': '7\n'} | top).items():
+        (tmp_path / name).write_text(text)
+    found = delegated(Hierarchies(True, {'memory': tmp_path}), '0::/shell/gone\n', 'k', systemd=False)
+    assert list(found.roots.values()) == [tmp_path / name for name in roots]
+
+
+def test_under_systemd_the_group_above_the_pods_keeps_its_weight(env, tmp_path, monkeypatch):
+    monkeypatch.setattr(cgroups, '_write', lambda path, text: path.write_text(text))
+    monkeypatch.setattr(cgroups, 'automatic', lambda env, data: Hierarchies(True, {'cpu': tmp_path / 'k'}))
+    monkeypatch.setattr(cgroups.delegation, 'applies', lambda: True)
+    assert 'cpu' in Cgroups.of_agent(env, tmp_path).controllers
+    assert not (tmp_path / 'k/cpu.weight').exists()
