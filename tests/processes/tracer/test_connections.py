@@ -151,3 +151,27 @@ def test_a_stream_ignores_the_address_of_a_message_and_has_no_fast_open(networke
         return server.accept()[0].recvfrom(9), fast
 
     assert networked(run) == ((b'hello', None), 'ENOTSUP')
+
+
+def test_a_pod_on_a_nodes_network_accepts_at_its_address_what_comes_from_the_shared_localhost(networked):
+    def run(machine):
+        server = listener('0.0.0.0', 8080)
+        abort(machine.client((real(POD), 8080), REAL_LOCALHOST))
+        client((POD, 8080))
+        return server.accept()[1][0]
+
+    assert networked(run, is_node=True) == '127.0.0.1'
+
+
+def test_a_unix_socket_is_served_beside_those_of_ip(networked):
+    def run(machine):
+        machine.permit(INGRESS)
+        server = socket.socket(socket.AF_UNIX)
+        server.bind('\0server')
+        server.listen()
+        sock = socket.socket(socket.AF_UNIX)
+        sock.connect('\0server')
+        sock.send(b'hello')
+        return first_words(server)
+
+    assert networked(run) == b'hello'

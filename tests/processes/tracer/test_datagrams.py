@@ -1,6 +1,7 @@
 """Where a traced pod's datagrams go, which ones it gets, and whom it sees as their senders."""
 
 import ctypes
+import select
 import socket
 import struct
 from socket import AF_INET, AF_INET6, IPPROTO_IP, IPPROTO_IPV6, SOCK_DGRAM, SOL_SOCKET
@@ -10,6 +11,7 @@ import pytest
 from kcore.ip import IPV4
 from knode.node.linux import sockaddr
 from knode.node.linux.permits import EGRESS, INGRESS
+from knode.runtime.tracer.sockets.messages import MUSL_NETLINK_BYTES
 from knode.runtime.tracer.sockets.seals import SO_DETACH_FILTER
 from tests.support.tracer.networked import GATEWAY, NEIGHBOUR, NODE, OUTER, POD, REAL_LOCALHOST, STRANGER, real, udp
 from tests.support.tracer.running import outcome
@@ -264,6 +266,20 @@ def test_sendmmsg_sends_its_first_message_and_reports_the_size(networked):
         return results, batch.carried(), [server.recv(9), server.recv(9)]
 
     assert networked(run) == ([0, -1, 1, 1], [5, 0], [b'', b'first'])
+
+
+def test_a_receive_that_fails_or_has_no_room_for_the_sender_is_left_as_it_is(networked):
+    def run(machine):
+        machine.permit(INGRESS, NEIGHBOUR)
+        server = udp('0.0.0.0', 9000)
+        server.setblocking(False)
+        name = ctypes.create_string_buffer(sockaddr.encode(IPV4, (real(STRANGER), 7000)), 16)
+        failed = LIBC.recvfrom(server.fileno(), None, 0, 0, name, ctypes.byref(ctypes.c_int(16)))
+        machine.udp(real(NEIGHBOUR)).sendto(b'hello', (real(POD), 9000))
+        select.select([server], [], [])
+        return failed, sockaddr.decode(IPV4, name.raw), server.recv(MUSL_NETLINK_BYTES, socket.MSG_DONTWAIT)
+
+    assert networked(run) == (-1, (real(STRANGER), 7000), b'hello')
 
 
 def test_recvmmsg_names_the_sender_of_each_message(networked):

@@ -28,6 +28,9 @@ def exit_code(tmp_path):
     def call(start):
         enter_new_machine()
         os.chdir(tmp_path)
+        server = socket.socket(socket.AF_UNIX)
+        server.bind('\0of-machine')
+        server.listen()
         with open('errors', 'w', buffering=1) as errors, contextlib.redirect_stderr(errors):
             return run_with_network(str(tmp_path / 'tracer'), NETWORK, covers, start, wait)
 
@@ -49,6 +52,10 @@ def test_the_command_has_the_pods_address_and_the_covers_and_all_else_of_its_cal
     assert exit_code(start) == 7
     assert json.loads((tmp_path / 'seen').read_text()) == [[POD, 'cover', 'EROFS', str(tmp_path)], surroundings()]
     assert (tmp_path / 'covered').read_text() == 'covered'
+
+
+def test_the_command_reaches_the_abstract_sockets_of_the_machine(exit_code):
+    assert exit_code(lambda: sys.exit(socket.socket(socket.AF_UNIX).connect_ex('\0of-machine'))) == 0
 
 
 def test_a_command_that_exits_with_a_text_fails(exit_code):

@@ -124,3 +124,18 @@ async def test_an_image_that_was_not_pushed_whole_is_refused_with_the_reason(nod
     layer.unlink()
     with pytest.raises(ImageError, match=f'failed to pull and unpack image .*{layer.name}'):
         await hosted.install(node.puller.installer, PUSHED, 'amd64', Progress())
+
+
+async def test_a_layer_that_is_a_link_in_the_registry_gives_no_hard_link_to_its_target(
+    node, hosted, tmp_path, monkeypatch
+):
+    layer = push(hosted, b'1')
+    target = layer.rename(tmp_path / 'elsewhere')
+    layer.symlink_to(target)
+
+    async def refuse(*_):
+        raise ImageError(f'{target.stat().st_nlink} link')
+
+    monkeypatch.setattr(node.store, 'unpack', refuse)
+    with pytest.raises(ImageError, match=r': 1 link$'):
+        await hosted.install(node.puller.installer, PUSHED, 'amd64', Progress())

@@ -4,6 +4,7 @@ import errno
 import os
 import socket
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
@@ -11,7 +12,7 @@ from kcore.ip import IPV4
 from kcore.tracing.answers import PROCEED, RESTART_CALL, InjectedCall
 from knode.network.netns.owners import TCP_LISTEN
 from knode.node.linux import loopback, sockaddr
-from knode.runtime.tracer.sockets import control, inet, localhost
+from knode.runtime.tracer.sockets import control, inet, localhost, seals
 from knode.runtime.tracer.sockets.known import INT, Socket
 from knode.runtime.tracer.sockets.messages import Messages
 
@@ -147,6 +148,26 @@ def test_a_strangers_datagram_is_dropped_without_the_one_behind_it(bound, sender
     thread = Thread()
     thread.arguments = FD, thread.put(bytes(9)), 9, flags, *thread.put_peer(sender)
     assert outcome(Messages(bound(socket.SOCK_DGRAM, LOCALHOST)).recvfrom(thread), 5) == expected
+
+
+def test_a_kernel_that_cannot_name_a_clients_user_admits_by_the_address_alone(monkeypatch):
+    monkeypatch.setattr(localhost, 'socket_of', mock.Mock(side_effect=OSError(errno.EPROTONOSUPPORT, '')))
+    guard = localhost.LocalhostGuard(VIEW)
+    assert [guard.admits((client, 40_000), SERVER) for client in (POD, STRANGER)] == [True, False]
+
+
+@pytest.mark.parametrize(
+    ('error', 'is_sealed'), [(errno.EMSGSIZE, True), (errno.EINVAL, False)], ids=['Linux', 'gVisor']
+)
+def test_datagrams_are_sealed_only_where_the_kernel_has_ip_options(monkeypatch, error, is_sealed):
+    monkeypatch.setattr(socket.socket, 'sendmsg', mock.Mock(side_effect=OSError(error, '')))
+    assert bool(seals.Seals(VIEW).of(SERVER)) == is_sealed
+
+
+def test_each_endpoint_of_the_pod_keeps_a_seal_of_its_own():
+    made = seals.Seals(VIEW)
+    assert made.of(SERVER) == made.of(SERVER) != made.of((LOCALHOST, 8081))
+    assert made.of((STRANGER, 8080)) == b''
 
 
 ADDED = control.Control(socket.IPPROTO_IP, socket.IP_RETOPTS, b'12345678')
