@@ -15,13 +15,15 @@ from tests.support.tracer.networked import (
     NODE,
     OUTER,
     POD,
+    RANGES,
     REAL_LOCALHOST,
     STRANGER,
     client,
+    enter_new_machine,
     listener,
     real,
 )
-from tests.support.tracer.running import outcome
+from tests.support.tracer.running import Fork, outcome
 
 pytestmark = pytest.mark.needs('root', 'userns')
 
@@ -175,3 +177,13 @@ def test_a_unix_socket_is_served_beside_those_of_ip(networked):
         return first_words(server)
 
     assert networked(run) == b'hello'
+
+
+def test_a_service_keeps_a_port_that_a_component_shares_on_all_addresses_and_a_pod_does_not():
+    def run():
+        enter_new_machine()
+        addresses = loopback.AddressMap(0, RANGES)
+        with socket.create_server(('0.0.0.0', 8080), reuse_port=True):
+            return [addresses.real_port(socket.SOCK_STREAM, real(host), 8080) for host in ('10.96.0.9', POD)]
+
+    assert Fork(run).result() == [8080, loopback.substitute(8080)]

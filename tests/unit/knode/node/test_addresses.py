@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from kcore.env import Env
+from kcore.ip import ip_ranges
 from knode.images.store import ImageStore
 from knode.node.addresses import AddressPool
 from knode.node.errors import ImageError, InvalidImageName, NoAddress
@@ -69,3 +70,11 @@ def test_an_invalid_image_reference_is_refused_as_invalid(name):
 def test_host_programs_and_python_functions_resolve_to_their_commands():
     assert find('host:/bin/sh').entrypoint == ('/bin/sh',)
     assert find('py://a.b:c').entrypoint[-1] == 'a.b:c'
+
+
+@pytest.mark.parametrize(('cidrs', 'node'), [('10.244.3.0/24', ''), ('10.244.3.0/24,fd00:0:0:3::/64', '10.244.3.1')])
+def test_a_private_node_has_an_address_only_with_a_pod_range_in_each_range_of_the_cluster(cidrs, node):
+    pool = AddressPool()
+    pool.private = tuple(ip_ranges('10.244.0.0/16,fd00::/56'))
+    pool.set_cidr(cidrs)
+    assert pool.node == node

@@ -133,3 +133,9 @@ def test_a_mac_offers_all_its_processors_and_at_least_one(monkeypatch, counted, 
     monkeypatch.setattr(allowance, 'sys', SimpleNamespace(platform='darwin'))
     monkeypatch.setattr('os.cpu_count', lambda: counted)
     assert Allowance(Hierarchies(False), '').cpu_milli == milli
+
+
+def test_all_processors_count_if_the_affinity_has_as_many_whatever_their_numbers(inside, monkeypatch):
+    monkeypatch.setattr('os.sched_getaffinity', lambda _: {4, 5})
+    monkeypatch.setattr(psutil, 'cpu_times', lambda percpu: [SimpleNamespace(user=1.0)] * 2)
+    assert inside(UNLIMITED).used_cpu_ns() == 2_000_000_000

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from knode.node.hierarchies import Hierarchies, mounted
+from knode.node.hierarchies import Hierarchies, lineages, mounted
 from knode.runtime import capabilities, cgroups
 from knode.runtime.cgroups import Cgroups, delegated, files
 from knode.runtime.driver import ContainerRecord, Handle, Limits
@@ -206,3 +206,22 @@ def test_under_systemd_the_group_above_the_pods_keeps_its_weight(env, tmp_path, 
     monkeypatch.setattr(cgroups.delegation, 'applies', lambda: True)
     assert 'cpu' in Cgroups.of_agent(env, tmp_path).controllers
     assert not (tmp_path / 'k/cpu.weight').exists()
+
+
+def test_only_the_controllers_of_a_control_group_mount_count():
+    others = '34 31 0:31 / /n rw - cgroup cgroup rw,name=systemd\n35 31 0:32 / /t rw - tmpfs tmpfs rw,memory\n'
+    assert mounted(others + V2, '') == mounted(V2, '')
+
+
+def test_the_lineage_of_version_1_follows_each_controllers_own_group_up_to_its_mount():
+    machine = Hierarchies(False, {'cpu': Path('/g/cpu'), 'memory': Path('/g/memory')})
+    assert lineages(machine, '2:cpu,cpuacct:/a/b\n1:memory:/c\n0::/other\n') == {
+        'cpu': [Path('/g/cpu/a/b'), Path('/g/cpu/a'), Path('/g/cpu')],
+        'memory': [Path('/g/memory/c'), Path('/g/memory')],
+    }
+
+
+def test_a_sweep_removes_the_empty_groups_of_pods_and_keeps_the_others(unified, tmp_path):
+    (tmp_path / 'k/podu2/c1').mkdir(parents=True)
+    unified.sweep()
+    assert [group.name for group in tmp_path.glob('k/pod*')] == ['podu1']
