@@ -13,7 +13,7 @@ from kclient.informer import Informer
 from kclient.reflector import Put
 from kcore.meta.gvk import ENDPOINTSLICES, NODES, SERVICES
 from kcore.tasks import start_detached, stop
-from knode.agent.names import NameService
+from knode.agent.names import NameService, relay_address
 from knode.network.known import PersistedInformers
 from knode.network.proxy.listeners import Listeners
 from knode.node.config import NodeConfig
@@ -85,3 +85,44 @@ async def test_pods_with_own_networks_get_a_relay_at_the_first_address_of_the_se
 )
 async def test_no_relay_runs_that_no_pod_would_use(names_with, networks, cluster_dns):
     assert [*names_with(networks, dns_listen='127.0.0.1:1053', cluster_dns=cluster_dns).servers] == ['name server']
+
+
+DUAL_STACK = {
+    'pod_network': 'private',
+    'cluster_cidr': '10.244.0.0/16,fd00:10:244::/56',
+    'service_cidr': '10.96.0.0/16,fd00:10:96::/112',
+    'dns_listen': '127.0.0.1:1053',
+}
+
+
+@pytest.mark.parametrize(
+    ('settings', 'address'),
+    [
+        pytest.param({'cluster_dns': '127.96.0.10'}, '127.96.0.10', id='no name server of its own'),
+        pytest.param({**DUAL_STACK, 'cluster_dns': '10.96.0.10'}, '10.96.0.0', id='the first family'),
+        pytest.param({**DUAL_STACK, 'cluster_dns': 'fd00:10:96::a'}, 'fd00:10:96::', id='the second family'),
+        pytest.param(
+            {'pod_network': 'private', 'dns_listen': '127.0.0.1:1053', 'cluster_dns': 'fd00::a'},
+            'fd00::a',
+            id='no Services of that family',
+        ),
+    ],
+)
+def test_the_relay_has_the_family_of_cluster_dns_or_else_its_address(tmp_path, settings, address):
+    assert relay_address(NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path, **settings)) == address
+
+
+@pytest.mark.parametrize(('listen', 'host'), [('127.0.0.7:1053', '127.0.0.7'), ('[::1]:1053', '127.0.0.1')])
+async def test_the_relay_listens_only_at_an_ipv4_loopback_address(names_with, listen, host):
+    names = names_with(mock.Mock(), dns_listen=listen, cluster_dns='127.96.0.10')
+    announced = asyncio.Event()
+    names.on_relays = announced.set
+    serving = start_detached('relay', names.servers[RELAY]())
+    await announced.wait()
+    try:
+        at, port = dict(names.relays)['TCP'].via
+        refused = await dns.asyncquery.tcp(dns.message.make_query('a', 'TXT', 'CH'), at, port=port)
+    finally:
+        await stop(serving)
+    assert refused.rcode() == dns.rcode.REFUSED
+    assert [backend.via[0] for _, backend in names.relays] == [host, host]

@@ -72,3 +72,8 @@ def test_a_name_that_coredns_resolves_too_is_no_gap(resolve, tmp_path, question,
 def test_the_name_of_a_node_is_a_feature_that_fails_no_run(resolve, tmp_path):
     assert not resolve('node-1')
     assert 'Name node-1: ' in report_in(tmp_path).feature_lines()[1]
+
+
+def test_the_target_of_an_external_name_is_no_gap_if_the_corefile_lists_it(resolve, tmp_path):
+    resolve('db.ns.svc.cluster.local', hosts(last='10.1.1.2 host.docker.internal\n fallthrough'))
+    assert not report_in(tmp_path).cases

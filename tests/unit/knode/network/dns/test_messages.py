@@ -7,6 +7,7 @@ import dns.exception
 import dns.flags
 import dns.message
 import dns.name
+import dns.rcode
 import pytest
 
 from knode.network.dns import messages
@@ -85,3 +86,35 @@ def test_a_repeated_query_is_parsed_once_unless_it_is_too_long_to_keep(size, is_
     first = messages.parse(data)
     assert (len(data), first.name) == (size, 'a')
     assert (messages.parse(data) is first) == is_kept
+
+
+def test_a_label_may_have_63_bytes():
+    assert messages.parse(header(1, 0, 0, 0) + b'\x3f' + b'b' * 63 + QUESTION).name == 'b' * 63 + '.a'
+
+
+def test_a_record_with_a_compressed_name_is_skipped_and_only_edns_sets_the_size():
+    record = b'\xc0\x0c\0\1\x08\0\0\0\0\0\0\4\1\2\3\4'
+    assert messages.parse(header(1, 0, 0, 1) + QUESTION + record).bytes_max == 512
+    assert messages.parse(header(1, 1, 0, 1) + QUESTION + record + OPT).bytes_max == 4096
+
+
+def test_a_response_is_truncated_only_if_it_exceeds_the_limit():
+    query = messages.parse(header(1, 0, 0, 0) + QUESTION)
+    answer = Answer(records=(Record('a', 'A', '10.0.0.1'), Record('a', 'A', '10.0.0.2')))
+    whole = messages.build(query, answer, SOA, 512)
+    assert messages.build(query, answer, SOA, len(whole)) == whole
+    cut = messages.answer_in(messages.build(query, answer, SOA, len(whole) - 1))
+    assert (cut.records, cut.is_truncated) == (answer.records[:1], True)
+
+
+def test_an_overlong_response_of_another_server_that_cannot_be_read_becomes_a_failure():
+    asked = dns.message.make_query('a', 'A')
+    found = dns.message.from_wire(messages.fitted(messages.parse(asked.to_wire()), b'\xff' * 513, 512))
+    assert asked.is_response(found)
+    assert found.rcode() == dns.rcode.SERVFAIL
+
+
+def test_a_record_that_is_too_long_to_keep_is_encoded_whole():
+    record = Record('a', 'TXT', f'"{"x" * 200}" "{"y" * 200}"')
+    data = messages.build(messages.parse(header(1, 0, 0, 0) + QUESTION), Answer(records=(record,)), SOA, 512)
+    assert messages.answer_in(data).records == (record,)
