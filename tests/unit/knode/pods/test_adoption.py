@@ -6,8 +6,10 @@ from datetime import UTC, datetime
 
 import orjson
 import pytest
+from structlog.testing import capture_logs
 
-from knode.pods.checkpoint import CHECKPOINT_FILE
+from kcore import installation
+from knode.pods.checkpoint import CHECKPOINT_FILE, Checkpoint
 from knode.pods.model import PodFailure
 from knode.pods.static.manifest import mirror_of, static_pod
 from tests.support.rig import VirtualNode
@@ -287,3 +289,36 @@ def test_no_image_counts_as_unused_until_the_pods_of_the_previous_agent_are_list
         assert node.manager.images_in_use() == in_use != set()
 
     node.run(script)
+
+
+def test_a_pod_whose_checkpoint_lacks_the_security_level_gets_it_while_its_containers_run(node):
+    async def script():
+        node.create('p')
+        await asyncio.sleep(5)
+        async with node.agent_away():
+            path = node.host.checkpoints.directory('u1') / CHECKPOINT_FILE
+            path.write_bytes(dataclasses.replace(Checkpoint.from_json(path.read_bytes()), level='').to_json())
+        node.listed.set()
+        await asyncio.sleep(5)
+        assert node.workers['u1'].state.checkpoint.level == 'privileged'  # that of all simulated pods
+
+    node.run(script)
+
+
+@pytest.mark.parametrize('is_broken', [True, False])
+def test_a_crashed_sync_is_retried_and_blames_the_installation_only_if_that_is_broken(node, monkeypatch, is_broken):
+    async def crash(sandbox, changed):
+        raise ImportError('a module is gone')
+
+    async def script():
+        with monkeypatch.context() as patch:
+            patch.setattr(node.drivers['process'], 'open', crash)
+            patch.setattr(installation, 'is_broken', lambda: is_broken)
+            node.create('p')
+            await asyncio.sleep(5)
+        await asyncio.sleep(60)
+        assert running(node) == ['p']
+
+    with capture_logs():  # rendering the tracebacks is slow
+        node.run(script)
+    assert {text for _, _, text in node.heard('p', 'FailedSync')} == ({installation.NOTICE} if is_broken else set())

@@ -162,3 +162,12 @@ async def test_a_confined_pod_may_share_what_admission_has_seen_or_what_its_driv
     confinement = await node('baseline', can=can, default=ISOLATING, own_network=own_network, spec=spec)
     with pytest.raises(ContainerConfigError, match=words) if words else contextlib.nullcontext():
         confinement.check('app:1')
+
+
+async def test_an_image_with_layers_of_its_own_runs_as_it_is(node):
+    image = replace(program(HELLO), id='sha256:app', reference='app:1', layers=('/layer',))
+    assert (await node('restricted')).image(image) == image
+
+
+async def test_a_node_that_refuses_machine_programs_confines_a_stand_in_without_knowing_the_level(node):
+    assert (await node(None, programs='refuse')).image(stand_in('busybox')).layers

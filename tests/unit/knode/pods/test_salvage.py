@@ -1,15 +1,18 @@
 """The checkpoint that a node rebuilds for a pod whose own is damaged, and the files that an ended pod leaves."""
 
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
 from knode.pods import leftovers
-from knode.pods.checkpoint import CHECKPOINT_FILE, Checkpoints
+from knode.pods.checkpoint import CHECKPOINT_FILE, Checkpoint, Checkpoints
 from knode.pods.memory_volumes import MemoryVolumes
 from knode.pods.paths import PodPaths
 from knode.pods.salvage import Salvage
+from knode.runtime.shim.contract import SOCKET_FILE
 from knode.runtime.shim.state import STATE_FILE
+from knode.runtime.shim_client import ShimConnection
 
 REPORTED = {'containerStatuses': [{'name': 'c', 'containerID': 'process://1'}]}
 
@@ -84,3 +87,20 @@ def test_an_ended_pod_keeps_only_its_last_logs_its_termination_messages_and_what
     volumes = [{'name': 'scratch', 'emptyDir': {}}, {'name': 'claim', 'persistentVolumeClaim': {}}]
     leftovers.discard(make_pod(volumes=volumes, initContainers=[{'name': 'init'}]), PodPaths(tmp_path / 'pod'))
     assert [name for name in (*kept, *dropped) if (tmp_path / name).exists()] == kept
+
+
+def test_the_checkpoint_of_a_pod_without_a_sandbox_is_read_back(make_pod):
+    checkpoint = Checkpoint(make_pod(), start_time='T')
+    assert Checkpoint.from_json(checkpoint.to_json()) == checkpoint
+
+
+async def test_a_running_shim_is_asked_for_the_state_that_its_file_has_lost(node, make_pod, monkeypatch):
+    status = {'pid': 77, 'start_ticks': 5, 'containers': [{'name': 'c'}]}
+    connection = mock.Mock(call=mock.AsyncMock(return_value=status))
+    monkeypatch.setattr(ShimConnection, 'open', mock.AsyncMock(return_value=connection))
+    monkeypatch.setattr('knode.pods.salvage._has_own_network', lambda shim, address: False)
+    damage(node, 'u1', CHECKPOINT_FILE, STATE_FILE, SOCKET_FILE)
+    salvage = Salvage(node)
+    await salvage.load()
+    rebuilt = salvage.rebuild(make_pod(restartPolicy='Never') | {'status': {'podIP': '127.64.0.2'}})
+    assert (rebuilt.failure, rebuilt.handle.pid, rebuilt.handle.start_ticks) == (None, 77, 5)

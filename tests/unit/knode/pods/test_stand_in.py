@@ -58,3 +58,11 @@ async def test_without_a_sandbox_no_fallback_runs_the_commands_of_a_pod(describe
 async def test_without_a_sandbox_a_server_and_a_requested_stand_in_run_with_a_warning(describe):
     assert await describe(fallback('nginx'), has_sandbox=False) == (False, ['SharedFiles'])
     assert await describe(stand_in('alpine'), has_sandbox=False) == (False, ['ImageStandIn', 'SharedFiles'])
+
+
+async def test_each_attempt_of_a_stand_in_begins_with_an_empty_layer(describe, tmp_path):
+    layer, _ = PodPaths(tmp_path).writable_layer('c')
+    layer.mkdir(parents=True)
+    (layer / 'written').touch()
+    await describe(stand_in('alpine'), has_sandbox=True)
+    assert not (layer / 'written').exists()

@@ -226,3 +226,13 @@ def test_each_container_of_a_manifest_needs_an_image_and_a_name_of_its_own(spec,
     text = f'{{apiVersion: v1, kind: Pod, metadata: {{name: p}}, spec: {{{spec}}}}}'
     with pytest.raises(ManifestError, match=complaint):
         static_pod(text.encode(), 'p.yaml', 'n1', NOW)
+
+
+async def test_a_directory_among_the_manifests_is_passed_over_in_silence(env, tmp_path):
+    told = Told()
+    (tmp_path / 'folder').mkdir()
+    (tmp_path / 'web.yaml').write_bytes(WEB)
+    async with asyncio.TaskGroup() as group:
+        following = group.create_task(StaticSource(env, tmp_path, 'n', told, told.warn).run())
+        assert (await told.next(), told.is_complete, told.events) == (['web-n'], True, [])
+        following.cancel()

@@ -179,3 +179,7 @@ async def test_a_restricted_pod_is_root_only_in_a_user_namespace_with_ids_of_its
 async def test_a_container_with_one_id_is_kept_from_lasting_data_of_many_ids(start, *, can, kept, volume, words):
     started = await start(can=replace(can, kept_ids=kept), pod={'volumes': [{'name': 'v', **volume}]})
     assert (words in started.refusal) if words else (started.refusal == '')
+
+
+async def test_a_host_program_can_be_kept_from_gaining_privileges(secured):
+    assert (await secured({'allowPrivilegeEscalation': False}, can=ROOT, image=PROGRAM)).spec.no_new_privs

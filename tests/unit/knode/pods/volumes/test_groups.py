@@ -86,3 +86,26 @@ async def test_a_directory_with_the_mount_option_ro_keeps_its_group(node, start)
     node.volume['spec']['mountOptions'] = ['ro']
     await start(1000)
     assert node.groups == []
+
+
+@pytest.mark.parametrize(
+    ('source', 'link', 'is_shared'),
+    [
+        pytest.param({'hostPath': {}}, '.', False, id='no claim'),
+        pytest.param({'persistentVolumeClaim': {'claimName': 'other'}}, 'pods', False, id='another directory'),
+        pytest.param({'persistentVolumeClaim': {'claimName': 'other'}}, None, False, id='another disk'),
+        pytest.param({'persistentVolumeClaim': {'claimName': 'c'}}, None, True, id='the same disk'),
+    ],
+)
+async def test_only_a_claim_of_the_same_directory_or_disk_keeps_the_group(
+    node, start, make_pod, make_state, tmp_path, *, source, link, is_shared
+):
+    other = make_state(mounted(make_pod(volumes=[{'name': 'v', **source}])))
+    other.paths.volumes.mkdir(parents=True)
+    if link:
+        (other.paths.volumes / 'v').symlink_to(tmp_path / link)
+    else:
+        (other.paths.volumes / 'v').mkdir()
+    node.states.append(other)
+    await start(1000)
+    assert (node.groups, node.events) == (([], ['AlreadyMountedVolume']) if is_shared else ([1000], []))

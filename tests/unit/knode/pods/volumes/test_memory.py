@@ -1,13 +1,19 @@
 """Volumes that must not reach a disk."""
 
+import os
 import shutil
+import stat
+from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
 
 from kcore.tasks import start_detached, stop
+from knode.node.linux.userns import UserIdMode
+from knode.pods import memory_volumes
 from knode.pods.memory_volumes import LINK, MemoryVolumes, discard
 from knode.pods.volumes.manager import Volumes
+from knode.runtime.driver import Capabilities
 from tests.support.knode.pods.volumes.fixtures import content
 
 
@@ -117,3 +123,71 @@ async def test_volumes_that_a_logout_has_deleted_are_written_again_and_mounted_a
     assert emit.call_args.args[1:3] == ('Warning', 'VolumesLost')
     assert content(volumes.path('v')) == content(volumes.path('map'))
     assert (state.broken_sandbox == state.sandbox) == restarted
+
+
+def test_the_link_of_a_node_follows_a_new_memory_directory(tmp_path, monkeypatch):
+    monkeypatch.setattr('knode.pods.memory_volumes._file_system', lambda path: 'tmpfs')
+    for parent in (tmp_path / 'old', tmp_path / 'new'):
+        MemoryVolumes.open(str(parent), tmp_path)
+        assert (tmp_path / LINK).readlink().parent == parent
+
+
+def test_a_pods_directory_of_an_earlier_agent_has_vanished_once_after_its_deletion(tmp_path):
+    memory = MemoryVolumes(tmp_path)
+    (tmp_path / 'u1').mkdir()
+    assert [memory.has_vanished(uid) for uid in ('u1', 'u1', 'never there')] == [False] * 3
+    (tmp_path / 'u1').rmdir()
+    assert [memory.has_vanished('u1'), memory.has_vanished('u1')] == [True, False]
+
+
+async def test_a_volume_follows_a_new_memory_directory(volumes, make_pod, tmp_path):
+    pod = secret_pod(make_pod)
+    await volumes.set_up(pod)
+    volumes._host.memory = MemoryVolumes(tmp_path / 'new')
+    await volumes.set_up(pod)
+    assert volumes.path('v').readlink() == tmp_path / 'new' / 'u1' / 'v'
+    assert content(volumes.path('v')) == {'k': '1'}
+
+
+@pytest.fixture
+def scratch(volumes, make_pod, make_state, monkeypatch):
+    """Sets up an `emptyDir` in memory, as a new agent would. Returns its path and the reasons of the events."""
+
+    async def set_up(ids=UserIdMode.TRACED, *, size=memory_volumes.DATA_BYTES_MIN, flags=0):
+        monkeypatch.setattr(os, 'statvfs', lambda path: SimpleNamespace(f_blocks=size, f_frsize=1, f_flag=flags))
+        reasons = []
+        volumes._host.emit = lambda pod, level, reason, text: reasons.append(reason)
+        pod = make_pod(volumes=[{'name': 'v', 'emptyDir': {'medium': 'Memory'}}])
+        made = Volumes(volumes._host, make_state(pod, can=Capabilities(ids=ids)))
+        await made.set_up(pod)
+        return made.path('v'), reasons
+
+    return set_up
+
+
+async def test_a_traced_pods_empty_dir_lies_in_the_machines_memory_and_keeps_its_files(scratch, tmp_path):
+    path, reasons = await scratch()
+    assert (path.readlink(), reasons) == (tmp_path / 'memory' / 'u1' / 'v', [])
+    assert stat.S_IMODE(path.stat().st_mode) == 0o1777
+    (path / 'file').write_text('kept')
+    assert await scratch(size=1) == (path, [])
+    assert content(path) == {'file': 'kept'}
+
+
+@pytest.mark.parametrize('unfit', [{'size': memory_volumes.DATA_BYTES_MIN - 1}, {'flags': os.ST_NOEXEC}])
+async def test_an_empty_dir_goes_to_disk_with_a_warning_if_the_memory_is_unfit_and_stays_there(
+    scratch, tmp_path, unfit
+):
+    await scratch()
+    shutil.rmtree(tmp_path / 'memory')
+    path, reasons = await scratch(**unfit)
+    assert (path.is_symlink(), path.is_dir(), reasons) == (False, True, ['VolumeOnDisk'])
+    (path / 'file').write_text('kept')
+    await scratch()
+    assert content(path) == {'file': 'kept'}
+
+
+async def test_an_empty_dir_leaves_the_machines_memory_when_the_pod_is_no_longer_traced(scratch):
+    await scratch()
+    path, reasons = await scratch(UserIdMode.SINGLE)
+    assert (path.is_symlink(), path.is_dir(), reasons) == (False, True, [])

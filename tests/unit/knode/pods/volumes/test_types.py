@@ -16,7 +16,7 @@ from knode.node.errors import VolumeError
 from knode.node.linux.userns import UserIdMode
 from knode.pods.environment import Downward
 from knode.pods.memory_volumes import MemoryVolumes
-from knode.pods.volumes import held, local, sharing
+from knode.pods.volumes import held, local, mount_options, sharing
 from knode.pods.volumes.manager import Volumes
 from knode.pods.volumes.types import host_path
 from knode.runtime.driver import Capabilities
@@ -289,3 +289,32 @@ def test_a_sandbox_shares_only_the_volumes_whose_mounts_propagate(make_pod, make
     others = [make_state(make_pod(volumes=[{'name': 'v', kind: {}}])) for kind in ('emptyDir', 'csi')]
     assert [sharing.node_namespace(host, one) for one in (state, *others)] == [9, -1, 9]
     assert sharing.node_namespace(SimpleNamespace(node_root=None), others[1]) == -1
+
+
+def test_a_mount_point_that_is_a_link_or_missing_is_not_removed(make_pod, make_state, tmp_path):
+    state = make_state(make_pod(volumes=[{'name': name, 'secret': {}} for name in ('link', 'missing')]))
+    state.paths.volumes.mkdir(parents=True)
+    (tmp_path / 'empty').mkdir()
+    (state.paths.volumes / 'link').symlink_to(tmp_path / 'empty')
+    held.remove_mount_points(state)
+    assert (state.paths.volumes / 'link').is_dir()
+
+
+@pytest.mark.parametrize(
+    ('can', 'ignored'), [(ROOT, 'noatime'), (TRACED, 'noatime, nosuid'), (Capabilities(), 'noatime, nosuid, ro')]
+)
+def test_a_node_names_the_mount_options_that_its_sandbox_does_not_apply(env, make_state, can, ignored):
+    texts = []
+    host = SimpleNamespace(env=env, emit=lambda pod, level, reason, text: texts.append(text))
+    mount_options.keep(host, make_state(can=can), 'v', {'ro', 'nosuid', 'noatime', 'discard'})
+    assert texts == [f'This node does not apply these mountOptions of volume "v": {ignored}']
+
+
+@pytest.mark.parametrize('kind', ['File', 'Directory'])
+async def test_a_path_in_the_nodes_logs_must_have_its_type(set_up, tmp_path, kind):
+    logs = SimpleNamespace(root=tmp_path)
+    (tmp_path / 'pods').mkdir(exist_ok=True)
+    (tmp_path / 'pods' / 'file').touch()
+    found = await outcome(set_up({'hostPath': {'path': '/var/log/pods/file', 'type': kind}}, log_directory=logs))
+    refusal = 'hostPath type check failed: /var/log/pods/file is not a directory'
+    assert found == (tmp_path / 'pods' / 'file' if kind == 'File' else refusal)
