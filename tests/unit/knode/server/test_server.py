@@ -186,3 +186,16 @@ async def test_the_logs_of_the_node_are_listed_and_queried(urls, tmp_path, *, pa
     (tmp_path / 'stderr').write_text(''.join(AGENT_LOG))
     async with aiohttp.ClientSession() as session, session.get(f'{urls[0]}/logs{path}') as answer:
         assert (answer.status, await answer.text()) == (code, text)
+
+
+async def test_a_failed_import_of_a_whole_installation_is_not_blamed_on_it(urls, monkeypatch):
+    monkeypatch.setitem(sys.modules, 'knode.server.streams.handlers', None)
+    monkeypatch.setattr(installation, 'is_broken', lambda: False)
+    async with aiohttp.ClientSession() as session, session.get(f'{urls[0]}/exec/default/p/d') as answer:
+        assert answer.status == 500
+        assert '`kctl cluster restart`' not in await answer.text()
+
+
+async def test_the_followed_log_of_an_ended_container_ends(urls):
+    async with aiohttp.ClientSession(urls[0]) as session, session.get('/containerLogs/default/p/c?follow=true') as log:
+        assert (log.status, await log.text()) == (200, 'hi\n')
