@@ -9,6 +9,7 @@ from knode import migrations
 from knode.images.layers.store import METADATA
 from knode.node.config import NodeConfig
 from knode.node.errors import ImageError
+from knode.node.keeper import CIDR_FILE
 from knode.node.linux.userns import UserIdMode
 
 
@@ -79,3 +80,15 @@ async def test_a_layer_that_cannot_be_read_is_left_to_the_next_start(layers):
     await layers.migrate()
     await layers.migrate()
     assert (layers.read, layers.metadata('unreadable')) == (['unreadable'] * 2, {'chain': 'sha256:1'})
+
+
+async def test_a_node_that_runs_no_images_leaves_the_layers_alone(layers, env, tmp_path):
+    layers.add('old', chain='sha256:1')
+    await migrations.add_checksums(NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path), env, None)
+    assert layers.metadata('old') == {'chain': 'sha256:1'}
+
+
+async def test_a_garbled_pod_cidr_of_an_early_release_does_not_stop_the_start(layers, env, tmp_path):
+    (tmp_path / CIDR_FILE).write_bytes(b'127.\xff')
+    await layers.migrate()
+    assert read_state(env.disk, tmp_path / CIDR_FILE) == {'cidr': '127.\ufffd'}

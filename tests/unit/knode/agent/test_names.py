@@ -126,3 +126,20 @@ async def test_the_relay_listens_only_at_an_ipv4_loopback_address(names_with, li
         await stop(serving)
     assert refused.rcode() == dns.rcode.REFUSED
     assert [backend.via[0] for _, backend in names.relays] == [host, host]
+
+
+async def test_the_relay_passes_every_name_to_the_machines_servers(names_with):
+    relay = names_with(dns_listen='127.0.0.1:1053')._relay.names
+    for name in ('example.com', 'web.ns.svc.cluster.local'):
+        assert (relay.answer(name, 'A'), relay.servers(name, name)) == (None, ('/etc/resolv.conf',))
+
+
+@pytest.mark.parametrize('domain', ['cluster.local', 'clusterset.local'])
+async def test_an_answer_is_kept_until_a_watch_brings_a_change(names_with, domain):
+    service = names_with(dns_listen='127.0.0.1:1053')
+    names = service._server.names
+    version = names.answer(f'dns-version.{domain}', 'TXT')
+    assert names.answer(f'dns-version.{domain}', 'TXT') is version
+    assert names.answer(f'ns.svc.{domain}', 'A').code == 'NXDOMAIN'
+    service.namespaces.apply([Put({'metadata': {'name': 'ns', 'resourceVersion': '1'}})])
+    assert names.answer(f'ns.svc.{domain}', 'A').code == 'NOERROR'

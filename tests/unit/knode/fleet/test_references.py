@@ -1,9 +1,14 @@
 """The ConfigMaps and Secrets without which a simulated pod does not start."""
 
+import asyncio
+from unittest import mock
+
 import pytest
 
+from kclient.errors import ClientError
 from kcore.meta.gvk import CONFIGMAPS, SECRETS
-from knode.fleet.references import Need, of_volumes
+from kcore.tasks import start_detached, stop
+from knode.fleet.references import Need, References, of_volumes
 
 
 @pytest.mark.parametrize(
@@ -33,3 +38,30 @@ def test_a_pod_needs_the_sources_of_its_mounted_volumes_that_are_not_optional(ma
         Need(SECRETS, 'default', 'secret', (), 'a'),
         Need(CONFIGMAPS, 'default', 'map', ('k',), 'b'),
     ]
+
+
+async def test_checks_that_wait_together_share_their_reads_and_each_gets_its_first_problem(env):
+    reads = []
+
+    async def get(resource, name, namespace):
+        reads.append(name)
+        if name == 'unread':
+            raise ClientError('no server answers')
+        return {'data': {'k': ''}}
+
+    met = Need(CONFIGMAPS, 'ns', 'one', ('k',))
+    unmet = met._replace(keys=('l',))
+    references = References(mock.Mock(env=env, get=get))
+    problems = asyncio.Queue()
+    for needs in ([met], [met, unmet], [unmet._replace(volume='v'), unmet], [met._replace(name='unread')]):
+        references.check(needs, problems.put_nowait)
+    running = start_detached('references', references.run())
+    found = [await problems.get() for _ in range(4)]
+    await stop(running)
+    assert found == [
+        '',
+        "couldn't find key l in ConfigMap ns/one",
+        'MountVolume.SetUp failed for volume "v" : configmap references non-existent config key: l',
+        'configmap "unread" was not read: no server answers',
+    ]
+    assert reads == ['one', 'unread']

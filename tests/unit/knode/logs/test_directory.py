@@ -1,9 +1,15 @@
 """The kubelet's layout of a node's logs."""
 
+import fcntl
 import os
+from contextlib import closing
 from types import SimpleNamespace
 
+import pytest
+
+from kcore import filelocks
 from knode.logs.directory import LogDirectory
+from knode.logs.live.files import OpenFile
 from knode.pods.steps import volumes
 from knode.runtime.driver import Mount
 from knode.runtime.shim.logs import LogFile
@@ -81,3 +87,27 @@ def test_only_the_machines_files_and_folders_get_a_mount_point_of_their_kind(tmp
     assert set(os.listdir(logs.root)) == {*shown, 'containers', 'pods'}
     for name in shown:  # pytest cannot remove a folder of mode 0
         (logs.root / name).chmod(0o700)
+
+
+def test_a_pod_that_keeps_its_logs_in_its_own_directory_gets_no_links(tmp_path):
+    logs, pod, _ = opened(tmp_path)
+    (tmp_path / 'older' / 'logs' / 'c').mkdir(parents=True)
+    logs.add(pod, 'id', tmp_path / 'older' / 'logs' / 'c' / '0.log')
+    assert not [*logs.root.glob('containers/*')]
+
+
+def test_readers_share_a_log_file_and_do_not_wait_for_the_shim_that_deletes_it(tmp_path, monkeypatch):
+    def flock(fd, kind, real=fcntl.flock):
+        assert kind & fcntl.LOCK_NB, 'it would wait'
+        real(fd, kind)
+
+    monkeypatch.setattr(fcntl, 'flock', flock)
+    path = tmp_path / '0.log'
+    path.write_bytes(b'line\n')
+    with filelocks.locked(path), closing(OpenFile(path)) as file:
+        assert file.read_at(0, 9) == b'line\n'
+    with closing(OpenFile(path)), closing(OpenFile(path)) as second:
+        with filelocks.locked(path, shared=True):
+            assert second.read_at(0, 9) == b'line\n'
+        with pytest.raises(BlockingIOError), filelocks.locked(path, wait=False):
+            pass

@@ -10,7 +10,7 @@ from knode.network.dns.corefile import parse
 from knode.network.dns.names import FAILED, Names
 from knode.network.dns.pitfalls import pitfalls
 from knode.network.dns.rewrites import Revert, by_suffix, is_name
-from knode.network.dns.zone import NO_DATA, Record, Zone, ZoneSources
+from knode.network.dns.zone import NO_DATA, Answer, Record, Zone, ZoneSources
 from knode.node.config import NodeConfig
 
 
@@ -70,3 +70,40 @@ async def test_an_agent_begins_with_those_saved_names_that_it_understands(env, t
     names = names_with()
     settings.DnsSettings(NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path), mock.Mock(env=env), names)
     assert [name for name in ('node-1', 'one.test') if names.answer(name, 'A')] == known
+
+
+@pytest.mark.parametrize(
+    ('how', 'name', 'asked'),
+    [
+        ('prefix', 'old.a.old.test', 'new.a.old.test'),
+        ('prefix', 'a.old.test', None),
+        ('substring', 'old.a.old.test', 'new.a.new.test'),
+        ('substring', 'a.test', None),
+    ],
+)
+def test_a_prefix_is_replaced_at_the_start_and_a_substring_everywhere(how, name, asked):
+    assert names_with(f'rewrite name {how} old. new.').answer(name, 'A') == (asked and Answer(alias=asked))
+
+
+@pytest.mark.parametrize(
+    ('clause', 'restored'),
+    [
+        ('', ('a.new', 'b.new.')),
+        ('answer auto', ('a.old', 'b.old.')),
+        (r'answer name (.*)\.new {1}.old', ('a.old', 'b.new.')),
+        (r'answer value (.*)\.new {1}.old', ('a.new', 'b.old.')),
+    ],
+)
+def test_an_answer_clause_changes_the_names_of_records_or_their_values_or_both(clause, restored):
+    names = names_with(f'rewrite name suffix .old .new {clause}')
+    [record] = names.restored('a.old', Answer(records=(Record('a.new', 'CNAME', 'b.new.'),))).records
+    assert (record.name, record.data) == restored
+
+
+@pytest.mark.parametrize(
+    ('listed', 'zones'),
+    [('cluster.local', {'cluster.local', 'own.test', 'clusterset.local'}), ('in-addr.arpa', {'in-addr.arpa'})],
+)
+def test_the_usual_domain_in_a_corefile_stands_for_the_clusters_own_and_the_cluster_sets(listed, zones):
+    blocks = parse({'Corefile': f'. {{\n kubernetes {listed}\n}}'}, domain='own.test')
+    assert set(blocks[''].cluster_zones) == zones
