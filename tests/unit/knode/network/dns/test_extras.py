@@ -77,3 +77,9 @@ def test_the_name_of_a_node_is_a_feature_that_fails_no_run(resolve, tmp_path):
 def test_the_target_of_an_external_name_is_no_gap_if_the_corefile_lists_it(resolve, tmp_path):
     resolve('db.ns.svc.cluster.local', hosts(last='10.1.1.2 host.docker.internal\n fallthrough'))
     assert not report_in(tmp_path).cases
+
+
+def test_a_name_of_the_machine_is_no_gap_if_the_block_that_rewrites_to_it_lists_it(resolve, tmp_path):
+    plugins = 'rewrite name db.test host.docker.internal\n hosts none . {\n 10.1.1.2 host.docker.internal\n }'
+    resolve('db.test', {'a.server': f'test {{\n {plugins}\n}}'})
+    assert not report_in(tmp_path).cases

@@ -10,7 +10,7 @@ import dns.name
 import dns.rcode
 import pytest
 
-from knode.network.dns import messages
+from knode.network.dns import messages, wire
 from knode.network.dns.zone import Answer, Record
 
 SOA = Record('cluster.local', 'SOA', 'ns.cluster.local. hostmaster.cluster.local. 1 2 3 4 5')
@@ -118,3 +118,43 @@ def test_a_record_that_is_too_long_to_keep_is_encoded_whole():
     record = Record('a', 'TXT', f'"{"x" * 200}" "{"y" * 200}"')
     data = messages.build(messages.parse(header(1, 0, 0, 0) + QUESTION), Answer(records=(record,)), SOA, 512)
     assert messages.answer_in(data).records == (record,)
+
+
+@pytest.mark.parametrize('second', [QUESTION, b'\xc0\x0c\0\1\0\1'], ids=['whole', 'compressed'])
+def test_a_query_with_two_questions_is_a_format_error(second):
+    assert messages.code(messages.parse(header(2, 0, 0, 0) + QUESTION + second)) == 'FORMERR'
+
+
+def test_a_record_with_a_whole_name_is_skipped():
+    record = b'\3key\0\0\1\0\1\0\0\0\0\0\4\1\2\3\4'
+    assert messages.parse(header(1, 0, 0, 2) + QUESTION + record + OPT).bytes_max == 4096
+
+
+def test_a_client_without_edns_gets_no_edns_record():
+    assert dns.message.from_wire(messages.failure(messages.parse(header(1, 0, 0, 0) + QUESTION).request)).edns == -1
+
+
+def test_an_answer_that_another_server_has_truncated_stays_truncated():
+    answer = Answer(records=(Record('a', 'A', '10.0.0.1'),), is_truncated=True)
+    assert messages.answer_in(messages.build(messages.parse(header(1, 0, 0, 0) + QUESTION), answer, SOA, 512)) == answer
+
+
+@pytest.mark.parametrize(
+    ('count', 'is_kept'), [(messages.RECORDS_KEPT_MAX, True), (messages.RECORDS_KEPT_MAX + 1, False)]
+)
+def test_a_repeated_response_is_encoded_once_unless_it_has_too_many_records_to_keep(count, is_kept):
+    query = messages.parse(header(1, 0, 0, 0) + QUESTION)
+    answer = Answer(records=tuple(Record('a', 'A', f'10.0.0.{n}') for n in range(count)))
+    first, second = (messages.build(query, answer, SOA, 512) for _ in range(2))
+    assert (first == second, first is second) == (True, is_kept)
+
+
+@pytest.mark.parametrize('offset', [0x3FFF, 0x4000])
+def test_a_pointer_leads_only_to_a_name_within_its_reach(offset):
+    request = wire.read(header(1, 0, 0, 0) + QUESTION)
+    size = offset - len(header(1, 0, 0, 0) + QUESTION + wire.ROOT) - wire.RECORD.size
+    filler = wire.ROOT, wire.RECORD.pack(65_280, 1, 0, size) + bytes(size)
+    record = b'\4late\0', wire.RECORD.pack(1, 1, 0, 4) + bytes(4)
+    data = wire.response(request, 0x8000, [[filler, record, record]], 65_535)
+    assert data.count(b'late') == (1 if offset == 0x3FFF else 2)
+    assert [str(rrset.name) for rrset in dns.message.from_wire(data).answer] == ['.', 'late.']

@@ -107,3 +107,26 @@ def test_an_answer_clause_changes_the_names_of_records_or_their_values_or_both(c
 def test_the_usual_domain_in_a_corefile_stands_for_the_clusters_own_and_the_cluster_sets(listed, zones):
     blocks = parse({'Corefile': f'. {{\n kubernetes {listed}\n}}'}, domain='own.test')
     assert set(blocks[''].cluster_zones) == zones
+
+
+@pytest.mark.parametrize(('mode', 'asked'), [('', 'two.test'), ('stop', 'two.test'), ('continue', 'three.test')])
+def test_the_first_rule_that_matches_is_the_last_unless_it_says_continue(mode, asked):
+    rules = f'rewrite name substring no. none.\nrewrite {mode} name one.test two.test\nrewrite name two.test three.test'
+    assert names_with(rules).answer('one.test', 'A').alias == asked
+
+
+def test_the_additional_records_get_their_names_back_too():
+    names = names_with('rewrite name suffix .old .new answer auto')
+    found = names.restored('a.old', Answer(extra=(Record('b.new', 'A', '10.0.0.1'),)))
+    assert found.extra == (Record('b.old', 'A', '10.0.0.1'),)
+
+
+def test_the_block_with_the_longest_zone_of_the_services_must_answer_them():
+    corefile = '. {\n kubernetes\n}\nlocal {\n forward . 10.0.0.1\n}\ncluster.local {\n kubernetes\n}'
+    assert [*pitfalls(parse({'Corefile': corefile}))] == []
+
+
+@pytest.mark.parametrize('later', ['forward . 10.0.0.1', ''])
+def test_hosts_without_fallthrough_gets_a_warning_if_it_hides_a_forward(later):
+    found = pitfalls(parse({'a.server': f'test {{\n hosts {{\n 10.1.1.1 one.test\n }}\n {later}\n}}'}))
+    assert ['hosts fails the names that it lacks;' in text for text in found] == ([True] if later else [])

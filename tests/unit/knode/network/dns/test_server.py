@@ -460,3 +460,12 @@ async def test_a_rewritten_name_gets_the_answer_of_its_stub_domain_under_its_own
         assert [rrset.to_text() for rrset in answer.answer] == ['example.test. 5 IN A 93.184.216.34']
     assert (await ask('other.test')).rcode() == dns.rcode.NXDOMAIN
     assert (await ask('example.com')).rcode() == dns.rcode.SERVFAIL
+
+
+async def test_a_query_by_tcp_is_counted_as_such(world):
+    await ask_stream('web.ns.svc.cluster.local')
+    labels = {'server': 'dns://:53', 'zone': 'cluster.local.', 'view': '', 'family': '1', 'type': 'A'}
+    counts = [
+        world.registry.get_sample_value('coredns_dns_requests_total', labels | {'proto': p}) for p in ('tcp', 'udp')
+    ]
+    assert counts == [1, None]

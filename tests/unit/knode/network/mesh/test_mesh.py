@@ -1,5 +1,6 @@
 """What an agent's mesh offers to other agents, and whose links it accepts."""
 
+import asyncio
 import contextlib
 from datetime import timedelta
 from types import SimpleNamespace
@@ -20,6 +21,7 @@ from knode.network.mesh import offers
 from knode.network.mesh.mesh import Mesh
 from knode.network.mesh.outbound import Outbound
 from knode.network.mesh.peers import Peer, peer_of
+from knode.network.proxy.model import Frontend
 from knode.network.proxy.ports import Ports
 from knode.network.proxy.work import Work
 from knode.node import revoked
@@ -171,6 +173,21 @@ async def test_a_removed_machine_loses_its_link_and_gets_no_new_one(agent_with, 
     assert not (await agent.dial()).ready.is_set()
     put_other_node(agent.nodes, '127.64.3.0/24')  # a new machine has taken the name
     await link.lost.wait()
+
+
+async def test_a_link_outlives_a_change_of_its_node(agent_with):
+    agent = agent_with()
+    await agent.start('127.64.1.0/24')
+    link = await agent.dial()
+    reviewed = asyncio.Event()
+    offered = asyncio.Event()
+    agent.mesh.on_servers = reviewed.set
+    link.on_offer = lambda source, frontends: offered.set()
+    put_other_node(agent.nodes, '127.64.3.0/24')
+    await reviewed.wait()
+    agent.mesh.offers.set('ns/pod', [Frontend('TCP', '127.64.1.2', 80)])
+    await first(offered.wait(), link.lost.wait())
+    assert (offered.is_set(), link.connected) == (True, True)
 
 
 @pytest.mark.parametrize('node', ['10.244.1.1', None])

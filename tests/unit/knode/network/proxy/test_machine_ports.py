@@ -214,3 +214,13 @@ async def test_kept_ports_take_at_most_half_of_the_descriptors_for_ports(work_of
     with contextlib.closing(Ports(work, print)) as ports:
         allocate(ports, *frontends)
         assert sum(map(is_kept, frontends)) == 2
+
+
+async def test_a_node_of_a_local_cluster_keeps_the_address_of_a_free_port_and_that_of_the_client(work_of, taken):
+    work = work_of('plain')
+    free = SERVICE, free_port()
+    assert work.real(TCP, CLIENT, free) == free
+    made = []
+    work.toward(TCP, CLIENT, (POD, taken), made.append)  # a node of a local cluster has no other address to show
+    with made[0] as unconnected:
+        assert unconnected.getsockname()[0] == CLIENT

@@ -221,6 +221,7 @@ async def test_the_health_check_port_tells_load_balancers_whether_this_node_has_
         writer.write(b'GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n')
         head, _, body = (await reader.read()).partition(b'\r\n\r\n')
         writer.close()
+        assert b'Content-Type: application/json' in head
         return head.split()[1].decode(), orjson.loads(body)
 
     await until(lambda: listens(NODE, 31000))
