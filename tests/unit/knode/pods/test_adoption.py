@@ -322,3 +322,14 @@ def test_a_crashed_sync_is_retried_and_blames_the_installation_only_if_that_is_b
     with capture_logs():  # rendering the tracebacks is slow
         node.run(script)
     assert {text for _, _, text in node.heard('p', 'FailedSync')} == ({installation.NOTICE} if is_broken else set())
+
+
+@pytest.mark.parametrize(('code', 'is_broken', 'count'), [('1', True, 1), ('0', True, 0), ('1', False, 0)])
+def test_a_container_that_fails_on_a_broken_installation_gets_a_warning(node, monkeypatch, code, is_broken, count):
+    async def script():
+        node.create('p', {'run-for': '1', 'exit-code': code}, restartPolicy='Never')
+        await asyncio.sleep(5)
+
+    monkeypatch.setattr(installation, 'is_broken', lambda: is_broken)
+    node.run(script)
+    assert [text.startswith('Container c has failed') for _, _, text in node.heard('p', 'Failed')] == [True] * count

@@ -21,6 +21,7 @@ from knode.pods.confinement import Confinement
 from knode.pods.paths import PodPaths
 from knode.pods.state import PodState
 from knode.runtime.driver import Capabilities, Handle
+from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
 
 ISOLATING = Capabilities(change_user=True, isolates_fs=True, isolates_pids=True, isolates_network=True)
 STATIC = {'annotations': {'kubernetes.io/config.source': 'file'}}
@@ -171,3 +172,14 @@ async def test_an_image_with_layers_of_its_own_runs_as_it_is(node):
 
 async def test_a_node_that_refuses_machine_programs_confines_a_stand_in_without_knowing_the_level(node):
     assert (await node(None, programs='refuse')).image(stand_in('busybox')).layers
+
+
+@pytest.mark.parametrize(('level', 'has_remedy'), [('', True), ('baseline', False)])
+async def test_a_node_that_runs_no_images_offers_the_machines_files_only_to_a_pod_that_may_have_them(
+    node, level, has_remedy
+):
+    confinement = await node(level, files='own')
+    confinement._host.images.registry.refusal = ImageRefusal(RefusalCause.NO_OVERLAY, 'the reason')
+    with pytest.raises(RunError, match="would see the machine's files") as refused:
+        confinement.image(stand_in('busybox'))
+    assert ('--stand-in-files machine' in str(refused.value)) == has_remedy

@@ -236,3 +236,12 @@ async def test_a_directory_among_the_manifests_is_passed_over_in_silence(env, tm
         following = group.create_task(StaticSource(env, tmp_path, 'n', told, told.warn).run())
         assert (await told.next(), told.is_complete, told.events) == (['web-n'], True, [])
         following.cancel()
+
+
+async def test_a_file_that_is_no_manifest_leaves_no_doubt_about_the_pods(env, tmp_path):
+    told = Told()
+    (tmp_path / 'notes.txt').write_text('no manifest')
+    async with asyncio.TaskGroup() as group:
+        following = group.create_task(StaticSource(env, tmp_path, 'n', told, told.warn).run())
+        assert (await told.next(), told.is_complete) == ([], True)
+        following.cancel()

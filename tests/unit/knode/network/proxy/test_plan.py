@@ -341,3 +341,9 @@ def test_a_pod_on_the_machines_network_gets_its_own_nodes_endpoints_from_any_age
     work: Any = SimpleNamespace(prefix=lambda: 24, now=lambda: 0.0, rng=Random(1))
     chosen = [[b.node for b in Route(target, Choice()).order(client, work)] for client in ('127.64.2.9', '127.0.0.1')]
     assert chosen == [['n2'], ['n1']]
+
+
+def test_a_load_balancer_serves_a_privileged_port_also_at_the_shifted_one_of_its_status():
+    status = {'loadBalancer': {'ingress': [{'ip': '127.192.0.5', 'ports': [{'port': 20_080, 'protocol': 'TCP'}]}]}}
+    made = plan(service(type='LoadBalancer', status=status), [piece(endpoint(2))], FACTS)
+    assert [led(made, Frontend('TCP', '127.192.0.5', port)) for port in (80, 20_080)] == [['127.64.1.2']] * 2

@@ -109,3 +109,10 @@ async def test_only_a_claim_of_the_same_directory_or_disk_keeps_the_group(
     node.states.append(other)
     await start(1000)
     assert (node.groups, node.events) == (([], ['AlreadyMountedVolume']) if is_shared else ([1000], []))
+
+
+async def test_a_pod_that_has_not_mounted_the_claim_yet_does_not_keep_its_group(node, start, make_pod, make_state):
+    volumes = [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'c'}}]
+    node.states.append(make_state(mounted(make_pod(volumes=volumes))))
+    await start(1000)
+    assert node.groups == [1000]

@@ -191,3 +191,39 @@ async def test_an_empty_dir_leaves_the_machines_memory_when_the_pod_is_no_longer
     await scratch()
     path, reasons = await scratch(UserIdMode.SINGLE)
     assert (path.is_symlink(), path.is_dir(), reasons) == (False, True, [])
+
+
+@pytest.mark.parametrize(('ids', 'source'), [(UserIdMode.TRACED, {}), (None, {'medium': 'Memory'})])
+async def test_no_other_empty_dir_is_put_into_the_machines_memory(
+    volumes, make_pod, make_state, tmp_path, *, ids, source
+):
+    volumes._host.emit = Mock()
+    pod = make_pod(volumes=[{'name': 'v', 'emptyDir': source}])
+    await Volumes(volumes._host, make_state(pod, can=Capabilities(ids=ids))).set_up(pod)
+    assert not (tmp_path / 'memory').exists()
+
+
+@pytest.mark.parametrize('place', ['disk', 'memory', 'cleared memory'])
+async def test_a_volume_that_an_agent_without_namespaces_has_made_is_still_written(
+    volumes, make_pod, make_state, tmp_path, place
+):
+    host = volumes._host
+    if place == 'disk':
+        host.memory = MemoryVolumes()
+    pod = secret_pod(make_pod)
+    await volumes.set_up(pod)
+    if place == 'cleared memory':
+        shutil.rmtree(tmp_path / 'memory')
+    volumes.objects.maps['one'] = {'k': '2'}
+    state = make_state(pod, can=Capabilities(isolates_fs=True), alive=lambda handle: False)
+    await Volumes(host, state).set_up(pod)
+    assert content(volumes.path('v')) == {'k': '2'}
+
+
+async def test_the_removal_of_volumes_takes_their_links_and_not_what_those_lead_to(volumes, make_pod, tmp_path):
+    await volumes.set_up(secret_pod(make_pod))
+    (tmp_path / 'outside').touch()
+    volumes.path('host').symlink_to(tmp_path / 'outside')
+    await volumes.remove()
+    assert os.listdir(volumes.path('host').parent) == ['map']
+    assert (tmp_path / 'outside').exists()
