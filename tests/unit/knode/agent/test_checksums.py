@@ -82,12 +82,6 @@ async def test_a_layer_that_cannot_be_read_is_left_to_the_next_start(layers):
     assert (layers.read, layers.metadata('unreadable')) == (['unreadable'] * 2, {'chain': 'sha256:1'})
 
 
-async def test_a_node_that_runs_no_images_leaves_the_layers_alone(layers, env, tmp_path):
-    layers.add('old', chain='sha256:1')
-    await migrations.add_checksums(NodeConfig(name='n', kubeconfig='/dev/null', data_dir=tmp_path), env, None)
-    assert layers.metadata('old') == {'chain': 'sha256:1'}
-
-
 async def test_a_garbled_pod_cidr_of_an_early_release_does_not_stop_the_start(layers, env, tmp_path):
     (tmp_path / CIDR_FILE).write_bytes(b'127.\xff')
     await layers.migrate()

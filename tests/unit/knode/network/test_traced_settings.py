@@ -47,4 +47,5 @@ def test_a_private_node_is_the_gateway_of_the_pods_that_do_not_share_its_address
 @pytest.mark.parametrize(('mode', 'is_mapped'), [('own', False), ('private', True)])
 def test_only_a_private_cluster_marks_its_block_as_mapped(network_of, mode, is_mapped):
     network_of(mode)
-    assert loopback.is_marked(loopback.block_mark(7)) == is_mapped
+    marked = [block for block in range(loopback.BLOCKS) if loopback.is_marked(loopback.block_mark(block))]
+    assert marked == ([7] if is_mapped else [])
