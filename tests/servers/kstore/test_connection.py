@@ -12,6 +12,7 @@ from kstore.command import Action, Command
 from kstore.config import StoreConfig
 from kstore.engine.layers import Engine
 from kstore.engine.memory import MemoryBackend
+from kstore.errors import ResultTooLarge
 from kstore.member.connection import EVENT_WRITES, WRITE_BUFFER_BYTES, Connection
 from kstore.member.member import Member
 from kstore.model import NO_END, RangeFlag
@@ -206,3 +207,37 @@ async def test_a_feed_rests_longer_only_when_events_come_faster(member: Member):
         wake(feed)
     assert [seconds for seconds, _, _ in rests] == pytest.approx([0.002, 0.008, 0.03, 0.002])
     assert not feed.batching
+
+
+async def test_ranges_that_wait_for_their_turn_are_not_read_for_a_client_that_has_stopped_reading(member, monkeypatch):
+    monkeypatch.setattr('kstore.member.sharing.TURN_ROWS', 100)
+    put(member, b'VALUE' + bytes(400_000))
+    connection = member.connection()
+    client = Stalled(connection)
+    connection.connection_made(client)
+    connection.data_received(Hello(Role.CLIENT, 0, 0).encode())
+    connection.data_received(frame(pack([1, Op.RANGE, b'/a', b'/b', 0, 0, RangeFlag.SERIALIZABLE])) * 10)
+    values = []
+    while sum(values) < 10 and len(values) < 10:
+        for _ in range(20):
+            await asyncio.sleep(0)
+        values.append(client.drain().count(b'VALUE'))
+    assert sum(values) == 10
+    assert max(values) <= 4
+
+
+@pytest.mark.parametrize(('spare', 'code'), [(0, 0), (-1, ResultTooLarge.code)])
+async def test_a_result_that_no_frame_can_hold_is_replaced_by_an_error(member: Member, monkeypatch, spare, code):
+    log: list[tuple[str, list[Any]]] = []
+    result = success(pack('done'))
+    monkeypatch.setattr('kstore.member.connection.RESULT_BYTES_MAX', len(result) + spare)
+    connect(member, 'client', log).answer(7, result)
+    member.outbox.flush()
+    assert [answer[:2] for _, written in log for answer in written] == [[7, code]]
+
+
+async def test_a_connection_that_was_lost_has_no_certificate_and_no_descriptor_and_can_be_aborted(member: Member):
+    connection = connect(member, 'client', [])
+    connection.connection_lost(None)
+    connection.abort()
+    assert (connection.shown_certificate, connection.is_in_reserve, member.connections) == (None, False, {})

@@ -1,16 +1,22 @@
 """Members with real directories refuse one that has forgotten."""
 
+import errno
 import shutil
 
 import pytest
 from structlog.testing import capture_logs
 
 from kcore.env.disk import SECTOR_BYTES
-from kcore.statefile import write_state
+from kcore.statefile import read_state, write_state
+from kstore.config import StoreConfig
 from kstore.datadir import PEER_HISTORIES
+from kstore.engine.layers import Engine
+from kstore.engine.memory import MemoryBackend
 from kstore.errors import Refused
 from kstore.member.histories import PADDED_BYTES
+from kstore.member.member import Member
 from kstore.ops import backup
+from kstore.raft.marks import LogMark
 from kstore.server import Unusable
 from tests.lab.waiting import until
 
@@ -86,3 +92,24 @@ async def test_a_restored_store_refuses_an_old_directory_and_gives_its_origin_to
         third = await store.client(endpoints=store.endpoints[2:], follow_leader=False, deadline_s=30)
         assert await third.revision() > 1000
         await store.kill(3)
+
+
+@pytest.mark.parametrize('code', [errno.ENOSPC, errno.EMFILE, errno.EIO])
+async def test_a_mark_is_saved_later_if_room_or_a_descriptor_is_lacking_but_a_failing_disk_is_reported(
+    env, tmp_path, monkeypatch, code
+):
+    def fail(*_):
+        raise OSError(code, 'not written')
+
+    config = StoreConfig(data_dir=tmp_path, peers={1: '127.0.0.1:1', 2: '127.0.0.1:2'})
+    histories = Member(config, env, Engine(MemoryBackend())).histories  # it never runs, and so dials nobody
+    histories.heard(2, LogMark(7, 1, 99))
+    with monkeypatch.context() as patch:
+        patch.setattr(type(env.disk), 'overwrite', fail)
+        if code == errno.EIO:
+            with pytest.raises(OSError, match='not written'):
+                await histories.save()
+            return
+        await histories.save()
+    await histories.save()
+    assert read_state(env.disk, tmp_path / PEER_HISTORIES)['marks'] == {'2': [7, 1, 99]}

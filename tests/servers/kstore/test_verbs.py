@@ -1,6 +1,7 @@
 """The verbs of `python -m kstore` against a running member: what they print, and their exit codes."""
 
 import asyncio
+import io
 import json
 
 import pytest
@@ -85,3 +86,9 @@ async def test_a_restore_makes_a_directory_for_the_kind_of_flags_that_it_is_give
         code, error = await run(f'{restore} {flags}')
         assert code == 2
         assert words in error
+
+
+async def test_a_dash_as_the_value_puts_the_standard_input(run, monkeypatch):
+    monkeypatch.setattr('sys.stdin', io.TextIOWrapper(io.BytesIO(b'two\nlines\n')))
+    await run('put /a -')
+    assert column(await run('get /a'), 'value') == ['two\nlines\n']

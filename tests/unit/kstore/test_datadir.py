@@ -1,6 +1,7 @@
 """The lock and the identity of a member's data directory."""
 
 import contextlib
+import errno
 import os
 import random
 import zlib
@@ -25,6 +26,8 @@ from kstore.datadir import (
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine, Table
 from kstore.errors import Corrupt, Refused
+from kstore.raft.messages import ConfState, Entry, HardState
+from kstore.replication.wal import Wal, has_log
 from tests.support.ports import free_port
 
 
@@ -138,3 +141,44 @@ def test_the_last_note_of_damage_is_kept(tmp_path: Path):
     for text in ('the log is damaged', 'the tables are damaged'):
         note_damage(tmp_path, disk, text)
         assert damage_note(tmp_path, disk) == text
+
+
+def test_an_empty_file_of_tables_is_begun_anew(tmp_path: Path):
+    (tmp_path / 'data.mdb').touch()
+    with contextlib.closing(LmdbBackend(tmp_path)) as tables:
+        assert (tables.applied, list(tables.scan(Table.KEYS, b'', None))) == (0, [])
+
+
+def test_a_users_key_with_the_name_of_the_applied_index_survives_the_conversion(tmp_path: Path):
+    with lmdb.open(str(tmp_path), max_dbs=len(Table), sync=False) as old:
+        tables = {table: old.open_db(table.name.lower().encode()) for table in Table}
+        with old.begin(write=True) as txn:
+            txn.put(b'\xffapplied', (7).to_bytes(8, 'big'), db=tables[Table.META])
+            txn.put(b'\xffapplied', b'place', db=tables[Table.KEYS])
+    with contextlib.closing(LmdbBackend(tmp_path)) as converted:
+        assert converted.applied == 7
+        assert [(table, *row) for table in Table for row in converted.scan(table, b'', None)] == [
+            (Table.KEYS, b'\xffapplied', b'place')
+        ]
+
+
+def test_a_log_counts_only_if_its_first_record_is_sound(tmp_path: Path):
+    disk = SimDisk(random.Random(1))
+    assert not has_log(tmp_path, disk)
+    Wal(tmp_path, disk).open(ConfState((1,)))
+    assert has_log(tmp_path, disk)
+    disk.damage(tmp_path / disk.listdir(tmp_path)[0], 10)
+    assert not has_log(tmp_path, disk)
+
+
+def test_a_failing_disk_under_the_next_segment_of_the_log_is_not_taken_for_a_full_one(tmp_path: Path, monkeypatch):
+    def fail(*_, **__):
+        raise OSError(errno.EIO, 'bad disk')
+
+    disk = SimDisk(random.Random(1))
+    wal = Wal(tmp_path, disk, segment_bytes=2_000)
+    wal.open(ConfState((1,)))
+    monkeypatch.setattr(disk, 'open_append', fail)
+    wal.append(HardState(1, 1, 0), [Entry(1, 1, 0, random.Random(1).randbytes(1_500))])
+    with pytest.raises(OSError, match='bad disk'):
+        wal.flush()

@@ -428,3 +428,17 @@ def test_a_key_is_given_to_exactly_the_feeds_that_cover_it(store: Store):
             feeds[scope] = hub.subscribe(scope, None)
         for key in keys:
             assert sorted(f.id for f in hub.feeds_of(key)) == sorted(f.id for s, f in feeds.items() if s.covers(key))
+
+
+def test_the_keys_of_a_range_lack_a_deleted_one_before_the_deletion_is_flushed(store: Store):
+    for key in (b'a', b'b'):
+        put(store, key)
+    delete(store, b'a')
+    assert (store.keys(b'a', b'c'), store.keys(b'a', None)) == ([b'b'], [])
+
+
+@pytest.mark.parametrize(('spare', 'found'), [(0, [1, 1, 0]), (-1, [1, 0, 0])])
+def test_a_transaction_reads_on_until_its_results_exceed_their_room(store: Store, monkeypatch, spare, found):
+    put(store, b'a')
+    monkeypatch.setattr(txn, 'READ_BYTES_MAX', len(read(store, b'a').encode()) + spare)
+    assert [len(unpack(result)[3]) for result in txn.run(store, [RangeQuery(b'a', None)] * 3, [])] == found

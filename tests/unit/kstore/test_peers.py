@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from kcore.env import Env
+from kstore.raft.marks import LogMark
 from kstore.raft.messages import Entry, Message, MessageType
 from kstore.replication.peers import PEER_BUFFER_BYTES_MAX, PeerLink, Peers
 from kstore.wire import FrameReader, Hello, Peer, Role, unpack
@@ -75,3 +76,15 @@ async def test_large_forwarded_requests_fit_their_frames_and_stop_at_a_full_link
     assert not send(2, [34, b''])
     await asyncio.sleep(0)
     assert [item[0] for _, items in pipe.frames for item in items] == list(range(34))
+
+
+async def test_a_mark_is_sent_only_on_a_link_that_is_accepted_open_and_not_full(peers: Peers, pipe: Pipe):
+    link = peers._links[2]
+    link.send_mark(LogMark(1, 1, 0))
+    link.data_received(Hello(Role.PEER, 1, 2).encode())
+    link.send_mark(LogMark(2, 1, 0))
+    pipe.get_write_buffer_size = lambda: PEER_BUFFER_BYTES_MAX + 1
+    link.send_mark(LogMark(3, 1, 0))
+    link.connection_lost(None)
+    link.send_mark(LogMark(4, 1, 0))
+    assert pipe.frames == [[Peer.MARK, [2, 1, 0]]]

@@ -15,7 +15,7 @@ from kstore.model import NO_END, KeyValue, RangeFlag, RangeQuery, SortOrder, Sor
 from kstore.mvcc.reading import AnswerLimits
 from kstore.mvcc.records import VersionPlace
 from kstore.mvcc.store import Store
-from kstore.mvcc.walk import Moment, place_at
+from kstore.mvcc.walk import Moment, leading, place_at
 from kstore.wire import pack, unpack
 
 KEYS = [b'%02d' % n for n in range(30)] + [b'15' + bytes(600)]
@@ -182,3 +182,26 @@ def test_a_batch_changes_a_layer_as_its_records_do_one_by_one():
         for key, value in batch.items():
             singly.set(Table.KEYS, key, value)
         assert [getattr(batched, name) for name in Layer.__slots__] == [getattr(singly, n) for n in Layer.__slots__]
+
+
+def test_a_walk_ends_with_the_key_value_that_its_taker_declines(store: Store):
+    def take(kv: bytes) -> bool:
+        taken.append(unpack(kv)[0])
+        return len(taken) < 5
+
+    taken: list[bytes] = []
+    store.revision += 1
+    for sub, key in enumerate(KEYS[:10]):
+        store.put(key, b'', 0, store.revision, sub)
+    with store.walking(b'\0', NO_END, store.revision) as walk:
+        at_once(walk.each(take))
+    assert taken == KEYS[:5]
+
+
+def test_a_key_that_never_existed_has_no_place(store: Store):
+    assert at_once(place_at(store, b'a', Moment(store.revision))) is None
+
+
+@pytest.mark.parametrize(('room', 'taken'), [(0, 1), (4, 2), (5, 3), (99, 4)])
+def test_a_piece_ends_with_the_item_that_fills_its_room(room: int, taken: int):
+    assert leading([b'ab'] * 4, room) == ([b'ab'] * taken, 2 * taken)

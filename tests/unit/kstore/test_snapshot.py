@@ -230,3 +230,15 @@ def test_a_transfer_that_breaks_after_any_message_stores_the_same_snapshot(resta
             assert asyncio.get_running_loop().time() - began < 3 * snapshot.ANSWER_S, messages
 
     World(1).run(main())
+
+
+def test_a_snapshot_does_not_wait_for_a_disk_that_fails() -> None:
+    _, files, _ = receiver()
+    errors = [OSError(errno.ENFILE, 'no descriptor'), OSError(errno.EIO, 'bad disk')]
+
+    def write() -> None:
+        if errors:
+            raise errors.pop(0)
+
+    with pytest.raises(OSError, match='bad disk'):
+        World(1).run(files.offload(write))

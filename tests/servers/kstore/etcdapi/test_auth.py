@@ -348,3 +348,13 @@ async def test_a_client_can_neither_name_the_caller_of_its_command_nor_pose_as_a
     ]
     await login(client)
     assert (await client.call('KV/Range', key=b'forged')).count == 0
+
+
+@simulated(bcrypt_cost=4)
+async def test_an_unknown_user_and_a_wrong_password_get_the_same_refusal(store: Simulated):
+    etcd = await store.etcd()
+    await enable(etcd)
+    for name, password in (('nobody', 'root'), ('root', 'wrong'), ('root', '')):
+        with pytest.raises(GrpcError, match='authentication failed, invalid user ID or password'):
+            await etcd.call('Auth/Authenticate', name=name, password=password)
+    assert await login(etcd)

@@ -56,3 +56,25 @@ async def test_a_request_for_which_there_is_no_memory_gets_the_error_of_etcd(sto
     budget.total = budget.each = 1_000
     with pytest.raises(GrpcError, match='etcdserver: too many requests'):
         await etcd.call('KV/Put', key=b'a', value=bytes(1_000_000))
+
+
+@simulated()
+async def test_ranges_that_wait_for_their_turn_are_not_buffered_for_a_client_that_does_not_read(store, monkeypatch):
+    monkeypatch.setattr('kstore.member.sharing.TURN_ROWS', 100)
+    monkeypatch.setattr(client, 'WINDOW_BYTES', 70_000)
+    monkeypatch.setattr(client, 'LIMITS', client.LIMITS._replace(window=70_000))
+    etcd = await store.etcd()
+    for key in (b'a1', b'a2'):
+        await etcd.call('KV/Put', key=key, value=bytes(100_000))
+    unsent = store.member.http_frontend._frontend.server.unsent
+    unsent.total = unsent.each = 300_000
+    etcd = await store.etcd()
+    store.world.net.delay_s = (0.001, 0.001)
+    reads = [etcd.call('KV/Range', key=b'a', range_end=b'b') for _ in range(10)]
+    replies = asyncio.gather(*reads)
+    most = 0
+    while not replies.done():
+        await asyncio.sleep(0.0005)
+        most = max(most, unsent.used)
+    assert [len(reply.kvs) for reply in replies.result()] == [2] * 10
+    assert 0 < most < 600_000

@@ -49,3 +49,14 @@ def test_a_long_batch_is_split_between_revisions_into_full_responses(seed, monke
     assert watchers.EventBatch(api, events, 99).responses == [
         api.header_field(at) + b''.join(event for _, event in part) for at, part in zip(headers, wanted, strict=True)
     ]
+
+
+@pytest.mark.parametrize(('spare', 'counts'), [(0, [2, 1]), (-1, [1, 1, 1])])
+def test_a_large_revision_is_sent_in_fragments_that_are_as_full_as_the_limit_allows(spare, counts, monkeypatch):
+    event = pb.WatchResponse(events=[{'kv': {'mod_revision': 2, 'value': bytes(50)}}]).SerializeToString()
+    monkeypatch.setattr(watchers, 'FRAGMENT_BYTES', 2 * len(event) + spare)
+    batch = watchers.EventBatch(SimpleNamespace(header_field=lambda at: b''), [event] * 3, 2)
+    *first, last = responses = [pb.WatchResponse.FromString(fragment) for fragment in batch.fragments]
+    assert [len(response.events) for response in responses] == counts
+    assert all(response.fragment for response in first)
+    assert not last.fragment

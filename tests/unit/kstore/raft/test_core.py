@@ -270,3 +270,12 @@ def time_out(c: RaftCore) -> None:
 def settle(c: RaftCore) -> None:
     while c.ready() is not None:
         c.advance()
+
+
+@pytest.mark.parametrize(('term', 'role'), [(1, Role.PRE_CANDIDATE), (2, Role.CANDIDATE)])
+def test_a_pre_vote_that_was_granted_for_the_present_term_does_not_count_for_the_next(term, role) -> None:
+    c = core()
+    campaign(c)
+    request = c.ready().send_now[0]
+    c.step(Message(MessageType.PRE_VOTE_RESP, 1, request.to, term, hint=request.hint))
+    assert c.role is role

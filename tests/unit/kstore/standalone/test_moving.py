@@ -116,3 +116,11 @@ async def test_a_restore_that_fails_can_be_repeated(env: Env, tmp_path: Path):
             await backup.restore(file, directory, (1,), env)
     file.write_bytes(whole)
     assert (await backup.restore(file, directory, (1,), env, check_hash=False, bump=100)).revision == 159
+
+
+@pytest.mark.parametrize(
+    'kv', [(b'', b'v', 2, 2, 1, 0), (b'a', b'v', 3, 2, 1, 0), (b'a', b'v', -1, 2, 1, 0), (b'a', b'v', 2, 2, -1, 0)]
+)
+async def test_a_write_without_a_key_or_with_impossible_numbers_fills_no_store(kv):
+    with pytest.raises(Corrupt, match='revision 2 is out of order or malformed'):
+        await fill_engine(Engine(MemoryBackend()), StoreContents(3, 0, [(0, kv)]), 1)
