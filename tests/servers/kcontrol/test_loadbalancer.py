@@ -67,3 +67,19 @@ async def test_beside_a_real_agent_a_port_of_another_program_is_refused_until_th
     await admin.delete(SERVICES, 'a', 'default')
     await admin.create(SERVICES, service('a', 8080))
     assert await is_served('a')
+
+
+async def test_a_port_that_is_taken_at_one_address_of_the_machine_is_served_at_another(
+    admin, controllers, until, monkeypatch
+):
+    async def decided():
+        return get_condition(await admin.get(SERVICES, 'a', 'default'), CONDITION)
+
+    monkeypatch.setattr('kcore.ports.is_taken', lambda address, *_: address == '192.0.2.1')
+    await admin.create(NODES, {'metadata': {'name': 'n', 'annotations': {RESERVED_ANNOTATION: '127.0.0.1:10250'}}})
+    meta = {'name': 'load-balancer', 'namespace': 'kube-system'}
+    await admin.create(CONFIGMAPS, {'metadata': meta, 'data': {'addresses': '192.0.2.1-192.0.2.2'}})
+    await admin.create(SERVICES, service('a', 8080))
+    await controllers('loadbalancer')
+    await until(decided)
+    assert (await decided())['message'] == 'Assigned 192.0.2.2'

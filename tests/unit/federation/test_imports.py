@@ -242,3 +242,12 @@ async def test_an_export_needs_a_service_that_is_no_external_name(hub):
     await hub.settle()
     assert [m.conditions['Valid'] for m in (hub.a, hub.b)] == ['InvalidServiceType', 'NoService']
     assert (hub.a.conditions['Ready'], hub.c.copies) == ('Failed', {})
+
+
+async def test_a_member_gets_into_the_rosters_only_once_its_authority_is_known(hub):
+    hub.a.run_agent('127.224.0.0/16')
+    hub.b.run_agent('127.225.0.0/16')
+    hub.b.own[CONFIGMAPS] = []
+    hub.a.export()
+    await hub.settle()
+    assert hub.a.rosters() == {'a': True}

@@ -159,3 +159,10 @@ def test_retained_replicas_are_left_to_the_member():
 def test_every_template_gets_its_own_valid_binding_name():
     names = {binding_of(REF._replace(name=name)).name for name in ('a:b', 'a-b', ':A', 'x' * 253, 'x' * 252)}
     assert [dns_subdomain(name) for name in names] == [()] * 5
+
+
+def test_a_volume_that_is_no_claim_does_not_keep_a_workload_in_a_lost_member():
+    spec = {'template': {'spec': {'volumes': [{'emptyDir': {}}]}}}
+    template = {'apiVersion': 'apps/v1', 'kind': 'Deployment', 'spec': spec}
+    lost_at = datetime(2026, 1, 1, tzinfo=UTC)
+    assert placement.tolerated_s(template, {}, member('a', 'False'), lost_at, placed=True) == placement.TOLERATION_S

@@ -5,6 +5,7 @@ import pytest
 from kcontrol.controllers.loadbalancer.plan import Settings, assign
 from kcontrol.controllers.loadbalancer.pool import Pool
 from kcore.contracts.balancer import INGRESS_ANNOTATION, printed
+from kcore.contracts.ingress import PROXY_SERVICE_LABELS
 from kcore.meta.gvk import EVENTS, SERVICES
 from tests.support.kcontrol.loadbalancers import NET, service
 
@@ -96,3 +97,47 @@ async def test_an_annotated_address_is_assigned_or_gets_a_warning(admin, control
 def test_an_invalid_address_pool_is_named_in_the_error(text):
     with pytest.raises(ValueError, match=f'^"{text}"'):
         Pool(f'127.1.0.1, {text}')
+
+
+def of_ingress(*ports):
+    made = service('a', *ports, annotations={INGRESS_ANNOTATION: 'true'})
+    made['metadata']['labels'] = dict(PROXY_SERVICE_LABELS)
+    return made
+
+
+def taken(*numbers):
+    return {'is_taken': lambda _service, _address, port: port[0] in numbers}
+
+
+ON_THE_MACHINE = {
+    'the lowest port that agents may bind stays': (service('a', 1023, 1024), {'lowest_port': 1024}, [21023, 1024]),
+    'a port is not shifted onto another of its Service': (service('a', 80, 20080), {'lowest_port': 1024}, [80, 20080]),
+    'nor beyond the highest port': (service('a', 45535, 45536), {'lowest_port': 50000}, [65535, 45536]),
+    'the ingress leaves a web port to another program': (of_ingress(80, 443), taken(80), [20080, 443]),
+    'but no unprivileged port': (of_ingress(1024), taken(1024), None),
+    'another Service does not give way': (service('a', 80), taken(80), None),
+    'nor at an address that it names': (service('a', 80, loadBalancerIP=f'{NET}.9'), taken(80), None),
+    'nor at one that it holds': (service('a', 80, held=f'{NET}.9'), taken(80), None),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize('case', ON_THE_MACHINE)
+def test_a_port_is_served_at_its_own_number_at_a_shifted_one_or_not_at_all(case):
+    made, settings, served = ON_THE_MACHINE[case]
+    found = assign([made], Settings(LOOPBACK, LOOPBACK, **settings))['default/a']
+    asked = made['spec']['ports']
+    if served is None:
+        assert not found.entries
+        assert found.message.startswith(f'another program of the machine has the port {asked[0]["port"]}/TCP')
+    else:
+        [entry] = found.entries
+        assert [port['port'] for port in entry.get('ports', asked)] == served
+
+
+@pytest.mark.parametrize(
+    ('settings', 'why'),
+    [({'lowest_port': 1024}, 'Without root the'), (taken(80), 'Another program of the machine has a port, so the')],
+)
+def test_the_message_says_why_a_port_was_shifted(settings, why):
+    found = assign([of_ingress(80)], Settings(LOOPBACK, LOOPBACK, **settings))['default/a']
+    assert found.message.startswith(f'Assigned {NET}.1. {why} machine reaches port 80 at {NET}.1:20080')

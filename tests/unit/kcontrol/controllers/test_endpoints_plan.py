@@ -73,3 +73,10 @@ def test_addresses_over_the_capacity_are_truncated_and_annotated(pod):
     made = at_once(endpoints.plan(SERVICE, pods))
     assert sum(len(s['addresses']) for s in made['subsets']) == endpoints.CAPACITY
     assert made['metadata']['annotations'] == {endpoints.OVER_CAPACITY: 'truncated'}
+
+
+def test_a_slice_has_the_application_protocol_of_each_port_that_names_one(pod):
+    ports = [{'name': 'h', 'port': 80, 'appProtocol': 'kubernetes.io/h2c'}, {'name': 'm', 'port': 9}]
+    service = {**SERVICE, 'spec': {**SERVICE['spec'], 'ports': ports}}
+    [created] = at_once(slices.plan(service, [pod('a')], [], {})).create
+    assert created['ports'] == [port | {'protocol': 'TCP'} for port in ports]

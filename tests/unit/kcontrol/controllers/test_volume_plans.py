@@ -1,6 +1,7 @@
 """Binding of claims, attachments and mirrored Endpoints as pure plans: golden files, and rules that always hold."""
 
 import dataclasses
+from types import SimpleNamespace
 
 import pytest
 from hypothesis import given
@@ -8,6 +9,8 @@ from hypothesis import strategies as st
 
 from kcontrol.controllers.attachdetach import plan as attaching
 from kcontrol.controllers.endpointslicemirroring import plan as mirroring
+from kcontrol.controllers.localstorage.placement import choose_node
+from kcontrol.controllers.localstorage.stores import VolumeRefusal
 from kcontrol.controllers.volumebinder import plan as binding
 from kcontrol.volumes import BIND_COMPLETED, BOUND_BY_CONTROLLER, SELECTED_NODE, claim_ref, size_of
 from kcore.meta.objects import name_of
@@ -242,3 +245,9 @@ def test_mirrored_slices_hold_each_address_once_and_never_too_many(ready, not_re
     assert held == [a['ip'] for a in both][: mirroring.SUBSET_MAX]
     assert mirroring.skipped(endpoints(subset)) == len(both) - len(held)
     assert mirroring.plan(endpoints(subset), SERVICE, made) == mirroring.SlicePlan((), (), ())
+
+
+def test_no_other_node_gets_the_volume_of_a_claim_whose_selected_node_is_gone():
+    without_nodes = SimpleNamespace(get=lambda resource, name: None)
+    with pytest.raises(VolumeRefusal, match='node gone does not have a volume store'):
+        choose_node(without_nodes, 'v', 1, {}, selected='gone', store='')
