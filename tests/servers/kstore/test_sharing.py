@@ -1,6 +1,7 @@
 """One client that asks for much takes nothing from the others, in either protocol."""
 
 import asyncio
+import hashlib
 
 import pytest
 
@@ -10,6 +11,7 @@ from kstore.client.link import ClientLink
 from kstore.command import Action, Command
 from kstore.errors import BadRequest, Overloaded, ResultTooLarge
 from kstore.etcdapi import watch
+from kstore.etcdapi.maintenance import CHUNK_BYTES
 from kstore.member import backups, member, sharing, tickets
 from kstore.model import Do
 from kstore.mvcc import txn
@@ -218,3 +220,44 @@ async def test_a_transaction_stops_reading_once_its_result_is_too_large(store, m
 
     monkeypatch.setattr('kstore.member.connection.RESULT_BYTES_MAX', 2_000)
     assert (await client.ask(Op.WRITE, command))[0] == ResultTooLarge.code
+
+
+@simulated()
+async def test_every_kind_of_request_fits_into_its_clients_own_room_at_a_full_member(store, monkeypatch):
+    etcd, own = await store.etcd(), await native(store)
+    monkeypatch.setattr(tickets, 'INFLIGHT_MAX', 0)
+    monkeypatch.setattr(tickets, 'ORDINARY_INFLIGHT_MAX', 0)
+    assert (await etcd.call('Lease/LeaseGrant', ID=7, TTL=60)).ID == 7
+    await etcd.call('KV/Put', key=b'a', value=b'1')
+    assert (await etcd.call('KV/Put', key=b'a', prev_kv=True)).prev_kv.value == b'1'
+    assert (await etcd.call('Lock/Lock', name=b'x', lease=7)).key == b'x/7'
+    renewals = etcd.stream('Lease/LeaseKeepAlive')
+    renewals.send(ID=7)
+    assert (await renewals.read()).TTL == 60
+    assert await own.ask(Op.KEEPALIVE, 7) == [0, [7, 60]]
+
+
+@simulated()
+async def test_a_stream_may_go_beyond_the_limit_of_watchers_only_until_it_is_no_longer_small(store, monkeypatch):
+    monkeypatch.setattr(watch, 'WATCHERS_MAX', 30)
+    monkeypatch.setattr(watch, 'SMALL_STREAM_WATCHERS', 2)
+    for asked, admitted in ((31, 30), (3, 2), (3, 1)):
+        stream = (await store.etcd()).stream('Watch/Watch')
+        for _ in range(asked):
+            stream.send(create_request={'key': b'a'})
+        assert [(await stream.read()).canceled for _ in range(asked)].count(False) == admitted
+
+
+@simulated()
+async def test_a_snapshot_of_etcds_protocol_comes_in_bounded_messages_and_counts_down_to_its_digest(store):
+    await fill(store, 100, bytes(1_000))
+    etcd = await store.etcd()
+    await etcd.call('KV/Put', key=b'large', value=bytes(2 * CHUNK_BYTES))
+    stream = etcd.stream('Maintenance/Snapshot')
+    stream.send()
+    *parts, digest = [response async for response in stream]
+    sizes = [len(part.blob) for part in parts]
+    assert (min(sizes) > 0, max(sizes)) == (True, CHUNK_BYTES)
+    assert len(parts) <= sum(sizes) // CHUNK_BYTES + 4
+    assert [part.remaining_bytes for part in parts] == [sum(sizes[at + 1 :]) for at in range(len(parts))]
+    assert digest.blob == hashlib.sha256(b''.join(part.blob for part in parts)).digest()

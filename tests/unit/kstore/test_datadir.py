@@ -9,6 +9,7 @@ from pathlib import Path
 
 import lmdb
 import pytest
+from structlog.testing import capture_logs
 
 from kcore.sim import SimDisk
 from kstore import server
@@ -182,3 +183,12 @@ def test_a_failing_disk_under_the_next_segment_of_the_log_is_not_taken_for_a_ful
     wal.append(HardState(1, 1, 0), [Entry(1, 1, 0, random.Random(1).randbytes(1_500))])
     with pytest.raises(OSError, match='bad disk'):
         wal.flush()
+
+
+@pytest.mark.parametrize(('text', 'is_damaged'), [(b'', False), (b'3\n', False), (owner_file(3), False), (b'3', True)])
+def test_only_a_damaged_owner_file_is_logged(tmp_path: Path, text: bytes, is_damaged: bool):
+    disk = SimDisk(random.Random(1))
+    disk.replace(tmp_path / OWNER, text)
+    with capture_logs() as logs:
+        check_owner(tmp_path, disk, 3)
+    assert [line['file'] for line in logs] == ([str(tmp_path / OWNER)] if is_damaged else [])

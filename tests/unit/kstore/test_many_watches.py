@@ -9,7 +9,7 @@ from kstore.engine.memory import MemoryBackend, SimulatedDisk
 from kstore.model import NO_END
 from kstore.mvcc.changes import PackedChanges
 from kstore.mvcc.encoding import Scope, encode_event
-from kstore.mvcc.store import Store
+from kstore.mvcc.store import Change, Store
 from kstore.mvcc.watch import HistoryCursor, WatchHub
 
 
@@ -138,3 +138,14 @@ def test_packed_changes_are_those_that_were_added_in_runs_of_ascending_keys(stor
     changes.extend(added[4:])
     assert list(changes) == changes[:] == added
     assert [list(run) for run in changes.runs.within(b'a', NO_END)] == [added[:3], added[3:5], added[5:6], added[6:]]
+
+
+@pytest.mark.parametrize('plain', [0, 2, 9])
+def test_packed_changes_begin_a_run_at_each_new_revision_and_at_each_key_that_does_not_ascend(plain):
+    places = [(2, b'a'), (2, b'b'), (2, b'b'), (2, b'a'), (3, b'c'), (3, b'd')]
+    written = [Change(revision, key, b'record %d' % sub, sub) for sub, (revision, key) in enumerate(places)]
+    changes = PackedChanges(plain)
+    changes.append(written[0])
+    changes.extend(written[1:])
+    assert list(changes) == changes[:] == written
+    assert [[change.sub for change in run] for run in changes.runs.within(b'a', NO_END)] == [[0, 1], [2], [3], [4, 5]]

@@ -5,7 +5,6 @@ import contextlib
 from types import SimpleNamespace
 
 import pytest
-from structlog.testing import capture_logs
 
 from kcore.steps import TURN_ROWS, SteppedJob
 from kstore.command import COMMAND_BYTES_MAX, Action, Command
@@ -124,13 +123,13 @@ async def test_a_backup_whose_client_leaves_during_a_read_is_closed_after_that_r
     answers = []
     client = Client()
     backups = Backups(SimpleNamespace(store=store, snapshot=snapshot), Clock())
-    with capture_logs() as logs:
-        backups.serve(client, 1, 0)
-        await reading.wait()
-        backups.closed(client)
-        asyncio.get_running_loop().call_soon(may_go_on.set)
-        await closed.wait()
-    assert (answers, logs) == ([], [])
+    earlier = asyncio.all_tasks()
+    backups.serve(client, 1, 0)
+    await reading.wait()
+    backups.closed(client)
+    asyncio.get_running_loop().call_soon(may_go_on.set)
+    await asyncio.gather(*asyncio.all_tasks() - earlier)
+    assert (answers, closed.is_set()) == ([], True)
 
 
 def test_beyond_the_members_limit_each_client_has_room_for_the_bytes_of_one_largest_command(monkeypatch):

@@ -100,3 +100,22 @@ def test_every_error_survives_the_wire():
     compacted = from_wire(*to_wire(Compacted('gone', 42)))
     assert isinstance(compacted, Compacted)
     assert compacted.compact_revision == 42
+
+
+def test_a_refusal_in_place_of_a_hello_gives_its_reason():
+    with pytest.raises(wire.TurnedAway, match=r'^no room$'):
+        wire.Hello.decode(wire.refusal('no room')[4:])
+
+
+@pytest.mark.parametrize(
+    'value', [7, 'ab', {0: wire.MAGIC, 1: 'why'}, ['other', 'why'], [wire.MAGIC], [wire.MAGIC, 1, 1]]
+)
+def test_what_only_resembles_a_refusal_is_of_another_protocol(value):
+    with pytest.raises(ProtocolError, match='not a kstore connection'):
+        wire.Hello.decode(wire.pack(value))
+
+
+@pytest.mark.parametrize('fields', [[3, 0, 0], [1, 'a', 0], [1, 0, 'a'], [1, 0, 0, '', 'a']])
+def test_a_hello_with_an_unknown_role_or_with_text_for_a_number_is_refused(fields):
+    with pytest.raises(ProtocolError, match='malformed hello'):
+        wire.Hello.decode(wire.pack([wire.MAGIC, wire.VERSION, *fields]))

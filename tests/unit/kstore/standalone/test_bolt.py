@@ -7,7 +7,7 @@ import pytest
 
 from kcore.etcd import messages as pb
 from kstore.errors import Corrupt
-from kstore.etcdfile import bolt, rows
+from kstore.etcdfile import bolt, keyvalues, rows
 from kstore.etcdfile.bolt import PAGE_BYTES, BoltWriter, Page, Reader
 
 ROW = b'key', b'value'
@@ -101,3 +101,45 @@ def test_a_write_without_a_key_is_refused():
     value = pb.KeyValue(create_revision=2, mod_revision=2, version=1).SerializeToString()
     with pytest.raises(Corrupt, match='the row of revision 2 is malformed'):
         list(rows.contents(reader_of({b'key': [(place, value)]})).versions)
+
+
+def test_the_last_key_is_found_before_a_leaf_that_deletions_have_emptied():
+    data = bytearray(file_of({b'b': [(b'%d' % n, bytes(3_000)) for n in range(4)]}))
+    data[5 * PAGE_BYTES + 10] = 0  # the number of elements in the second leaf
+    reader = Reader(io.BytesIO(data))
+    assert [key for key, _ in reader.rows(b'b')] == [b'0', b'1']
+    assert (reader.last_key(b'b'), reader.last_key(b'absent')) == (b'1', None)
+
+
+@pytest.mark.parametrize(
+    ('offset', 'byte', 'why'),
+    [(0, 4, 'page 3 is damaged'), (8, 4, 'is damaged'), (16, 1, 'holds another bucket'), (20, 15, 'overlap')],
+    ids=['another number', 'another kind', 'a bucket for a row', 'a key inside the table'],
+)
+def test_a_leaf_with_a_wrong_header_or_element_is_refused(offset, byte, why):
+    data = bytearray(file_of({b'b': [ROW]}))
+    data[3 * PAGE_BYTES + offset] = byte
+    with pytest.raises(Corrupt, match=why):
+        list(Reader(io.BytesIO(data)).rows(b'b'))
+
+
+@pytest.mark.parametrize('keys', [(b'a', b'a'), (b'b', b'a')])
+def test_rows_whose_keys_do_not_ascend_are_refused(keys):
+    with pytest.raises(Corrupt, match='out of order'):
+        list(reader_of({b'b': [(key, b'') for key in keys]}).rows(b'b'))
+
+
+@pytest.mark.parametrize(
+    'kv', [(b'a', b'v', 2, 3, 1, 0), (b'a', b'v', 2, 2, 0, 0), (b'a', b'v', 2, 2, rows.REVISION_MAX, 0)]
+)
+def test_a_put_of_another_revision_than_its_row_or_with_an_impossible_version_is_refused(kv):
+    place, _ = rows.version_row((0, (b'a', b'v', 2, 2, 1, 0)))
+    with pytest.raises(Corrupt, match='the row of revision 2 is malformed'):
+        list(rows.contents(reader_of({b'key': [(place, keyvalues.encode(kv))]})).versions)
+
+
+def test_the_mark_of_a_bumped_revision_sets_the_revision_and_is_no_write():
+    written = (0, (b'a', b'v', 2, 2, 1, 0))
+    mark, _ = rows.version_row((0, (b'a', b'v', 2, 1_000, 1, 0)))
+    found = rows.contents(reader_of({b'key': [rows.version_row(written), (mark, b'')]}))
+    assert (found.revision, list(found.versions)) == (1_000, [written])

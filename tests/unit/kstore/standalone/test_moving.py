@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kcore.env import Env
-from kstore.engine.layers import Engine
+from kstore.engine.layers import Engine, Table
 from kstore.engine.memory import MemoryBackend
 from kstore.errors import Corrupt
 from kstore.etcdfile import bolt, rows
@@ -124,3 +124,32 @@ async def test_a_restore_that_fails_can_be_repeated(env: Env, tmp_path: Path):
 async def test_a_write_without_a_key_or_with_impossible_numbers_fills_no_store(kv):
     with pytest.raises(Corrupt, match='revision 2 is out of order or malformed'):
         await fill_engine(Engine(MemoryBackend()), StoreContents(3, 0, [(0, kv)]), 1)
+
+
+async def test_an_imported_key_has_the_lease_and_the_history_of_its_versions():
+    versions = [
+        (b'again', b'1', 2, 2, 1, 7),
+        (b'again', b'', 0, 3, 0, 0),
+        (b'again', b'2', 4, 4, 1, 0),
+        (b'moved', b'1', 5, 5, 1, 7),
+        (b'moved', b'2', 5, 6, 2, 8),
+        (b'gone', b'1', 7, 7, 1, 8),
+        (b'gone', b'', 0, 8, 0, 0),
+    ]
+    engine = Engine(MemoryBackend())
+    await fill_engine(engine, StoreContents(8, 0, [(0, kv) for kv in versions], [(7, 60, 60), (8, 60, 60)]), 1)
+    store = StoreFsm(engine).store
+    assert [list(store.leased(lease)) for lease in (7, 8, 0)] == [[], [b'moved'], []]
+    assert [key for key, _ in engine.scan(Table.DEAD)] == [b'gone']
+    assert [change.is_put for change in store.versions(b'again', 1)] == [True, False, True]
+    totals = [store.range(RangeQuery(b'\0', NO_END, revision=revision)).total for revision in range(1, 9)]
+    assert totals == [0, 1, 0, 1, 2, 2, 3, 2]
+
+
+def test_the_summary_of_a_file_without_a_checksum_is_given_only_on_request_and_counts_live_keys(tmp_path: Path):
+    versions = [(b'a', b'1', 2, 2, 1, 0), (b'b', b'1', 3, 3, 1, 0), (b'c', b'1', 4, 4, 1, 0), (b'a', b'', 0, 5, 0, 0)]
+    file = tmp_path / 'file'
+    size = file.write_bytes(database(StoreContents(5, 0, [(0, kv) for kv in versions], [(7, 60, 60)])))
+    with pytest.raises(Corrupt, match='needs --skip-hash-check'):
+        backup.summarize(file)
+    assert backup.summarize(file, check_hash=False) == backup.BackupSummary(1, 5, 2, 1, 4, size)
