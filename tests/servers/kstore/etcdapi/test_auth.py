@@ -358,3 +358,14 @@ async def test_an_unknown_user_and_a_wrong_password_get_the_same_refusal(store: 
         with pytest.raises(GrpcError, match='authentication failed, invalid user ID or password'):
             await etcd.call('Auth/Authenticate', name=name, password=password)
     assert await login(etcd)
+
+
+@simulated(bcrypt_cost=4)
+async def test_a_user_without_a_password_is_not_let_in_by_an_empty_one_and_a_change_has_a_header(store: Simulated):
+    etcd = await store.etcd()
+    await etcd.call('Auth/UserAdd', name='by certificate', options={'no_password': True})
+    await enable(etcd)
+    with pytest.raises(GrpcError, match='no password'):
+        await etcd.call('Auth/Authenticate', name='by certificate', password='')
+    await login(etcd)
+    assert (await etcd.call('Auth/UserChangePassword', name='root', password='new')).header.revision == 1
