@@ -92,6 +92,7 @@ PROGRAM = AttemptFacts()
         (PROGRAM, False, [LOCALHOST], f'refused at {NODE}'),
         (IMAGE, False, [LOCALHOST, NODE], NODE),
     ],
+    ids=lambda value: value.replace(NODE, 'node') if isinstance(value, str) else None,  # each worker has another
 )
 async def test_a_forwarded_port_tries_the_pods_own_localhost_and_never_the_machines(
     reached, facts, own_network, listeners, outcome
