@@ -118,6 +118,13 @@ def table(monkeypatch):
 
 
 def is_let_through(address, kind=socket.SOCK_STREAM):
+    """Whether a connection is allowed. A refusal is dropped, because the plugin would fail the test for it."""
+    is_allowed = try_to_connect(address, kind)
+    other_programs._refusals.clear()
+    return is_allowed
+
+
+def try_to_connect(address, kind=socket.SOCK_STREAM):
     with other_programs.refused():
         try:
             other_programs._audit('socket.connect', (SimpleNamespace(type=kind), address))
@@ -157,7 +164,6 @@ def test_what_is_not_tcp_or_udp_to_an_address_is_let_through(table, address, kin
 def test_a_connection_is_let_through_after_the_block(table):
     table(Address(ANY, 80), STRANGER)
     assert not is_let_through((POD, 80))
-    other_programs._refusals.clear()
     sys.audit('socket.connect', SimpleNamespace(type=socket.SOCK_STREAM), (POD, 80))
     assert other_programs._refusals == {}
 
@@ -171,6 +177,8 @@ def test_uvloop_is_refused_only_during_the_block(table, monkeypatch):
     table(Address(ANY, 80), STRANGER)
     with other_programs.refused(), pytest.raises(ConnectionRefusedError):
         Loop().create_connection(None, POD, 80)
+    with pytest.raises(UsageError, match=f'a connection to {POD}:80'):
+        other_programs.raise_refusals(None)
     assert Loop().create_connection(None, POD, 80) == (POD, 80)
 
 
@@ -178,7 +186,7 @@ def test_uvloop_is_refused_only_during_the_block(table, monkeypatch):
 def test_all_connections_are_refused_and_the_first_twenty_are_reported(table, monkeypatch, origin, suffix):
     monkeypatch.setattr(other_programs, 'users_line', lambda _: origin)
     table(Address(ANY, 80), STRANGER)
-    assert [is_let_through((f'127.64.0.{n}', 80)) for n in range(22)] == [False] * 22
+    assert [try_to_connect((f'127.64.0.{n}', 80)) for n in range(22)] == [False] * 22
     with pytest.raises(UsageError) as raised:
         other_programs.raise_refusals(None)
     assert re.findall(r'a connection to (.*)', str(raised.value)) == [f'127.64.0.{n}:80{suffix}' for n in range(20)]
