@@ -17,6 +17,8 @@ USERS_PROGRAMS = {
     'tests/support/planted_operator.py',
 }
 """These files stand for a user's program, which chooses its own event loop."""
+AS_SHIPPED = {'tests/unit/kubeling/build/test_relay.py'}
+"""These files test a process of ours that runs on asyncio's own loop."""
 
 
 def files_with(pattern):
@@ -45,7 +47,7 @@ def test_only_the_programs_of_users_choose_another_loop_than_the_shipped_one():
 
     files = files_with('|'.join(OTHER_LOOPS))
     candidates = [file for file in files if file.startswith('tests/') and not file.startswith(SUITES)]
-    assert set(filter(names_another_loop, candidates)) == USERS_PROGRAMS
+    assert set(filter(names_another_loop, candidates)) == USERS_PROGRAMS | AS_SHIPPED
 
 
 def test_the_benchmarks_build_on_the_scripts_and_not_the_other_way():
