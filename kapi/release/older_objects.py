@@ -12,9 +12,7 @@ import orjson
 
 from kapi.registry.kind import Kind
 from kapi.registry.normal import schema_of
-from kapi.storage.base import Storage
 from kapi.storage.codec import encode
-from kapi.storage.converting import ConvertingStorage
 from kcore.features import ungated
 from kcore.features.gates import Gates
 
@@ -22,16 +20,16 @@ _TYPE = re.compile(rb'\{"kind":"(\w+)","apiVersion":"([^"]+)"')
 _UNDATED = b'"creationTimestamp":null'
 
 
-class OlderKubernetesObjects(ConvertingStorage):
-    """A `Storage` that returns the built-in `kinds` in the normal form and with the defaults of `gates`."""
+class OlderKubernetesObjects:
+    """Gives the stored values of the built-in `kinds` the normal form and the defaults of `gates`."""
 
-    def __init__(self, inner: Storage, kinds: Iterable[Kind], gates: Gates) -> None:
-        super().__init__(inner)
+    def __init__(self, kinds: Iterable[Kind], gates: Gates) -> None:
         self._kinds = {(k.resource.kind.encode(), k.resource.api_version.encode()): k for k in kinds}
         self._omits_null = gates.is_enabled(ungated.EMPTY_TIMESTAMP_OMITTED)
         self._has_max_unavailable = gates.is_enabled('MaxUnavailableStatefulSet')
 
-    def _converted(self, key: str, value: bytes) -> bytes:
+    def converted(self, value: bytes) -> bytes:
+        """The value that readers get; `value` itself if it needs no conversion."""
         is_set = self._has_max_unavailable and value.startswith(b'{"kind":"StatefulSet","apiVersion":"apps/v1"')
         lacks_default = is_set and b'"rollingUpdate":' in value and b'"maxUnavailable":' not in value
         named = _TYPE.match(value) if lacks_default or (self._omits_null and _UNDATED in value) else None

@@ -183,7 +183,7 @@ class ApiServer(Services):
         return self._copies[-1]
 
     def _readable(self, storage: Storage) -> Storage:
-        return OlderKubernetesObjects(CompressedStorage(storage), self._built_in, self.gates)
+        return CompressedStorage(storage, OlderKubernetesObjects(self._built_in, self.gates).converted)
 
     def _admission_chain(self) -> AdmissionChain:
         """Load the admission settings and manifests, and build the chain. Raises BadSetting."""

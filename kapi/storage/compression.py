@@ -3,9 +3,10 @@
 JSON takes two bytes for a quote or a newline, six for a control character, and four for three of binary data.
 """
 
+from collections.abc import Callable
 from compression import zstd
 
-from kapi.storage.base import VALUE_BYTES_MAX, Change, ValueTooLarge, Versioned
+from kapi.storage.base import VALUE_BYTES_MAX, Change, Storage, ValueTooLarge, Versioned
 from kapi.storage.converting import ConvertingStorage
 
 JSON_BYTES_MAX = 6 * VALUE_BYTES_MAX
@@ -28,10 +29,17 @@ def expanded(value: bytes) -> bytes:
 
 
 class CompressedStorage(ConvertingStorage):
-    """A `Storage` that compresses values over PLAIN_BYTES_MAX."""
+    """A `Storage` that compresses values over PLAIN_BYTES_MAX.
+
+    convert:  applied to the JSON of each value that is read. A layer of its own would be a second pass over each list.
+    """
+
+    def __init__(self, inner: Storage, convert: Callable[[bytes], bytes] = lambda value: value) -> None:
+        super().__init__(inner)
+        self._convert = convert
 
     def _converted(self, key: str, value: bytes) -> bytes:
-        return expanded(value)
+        return self._convert(expanded(value))
 
     async def create(self, key: str, value: bytes, *, ttl_s: int = 0) -> Versioned:
         return self._seen(await self._inner.create(key, _fitted(value), ttl_s=ttl_s))

@@ -6,6 +6,7 @@ import pytest
 from kapi.kinds import KINDS
 from kapi.release.older_objects import OlderKubernetesObjects
 from kapi.storage.codec import encode
+from kapi.storage.compression import CompressedStorage
 from kapi.storage.urls import open_storage
 from kcore.features.gates import gates_of
 
@@ -22,7 +23,7 @@ def read(env):
         inner = open_storage('memory://', env)
         obj = {'kind': 'StatefulSet', 'apiVersion': api_version, 'metadata': {'name': 'a'}, 'spec': spec}
         await inner.create(KEY, encode(obj))
-        storage = OlderKubernetesObjects(inner, [kind.under(gates) for kind in KINDS], gates)
+        storage = CompressedStorage(inner, OlderKubernetesObjects([k.under(gates) for k in KINDS], gates).converted)
         return orjson.loads((await storage.get(KEY)).value)['spec']
 
     return spec_in
