@@ -76,3 +76,14 @@ async def test_a_datagram_that_a_traced_pods_policy_denies_is_not_sent(machine, 
     monkeypatch.setattr(dial.TracedPolicies, 'let_in', lambda *_: False)
     with pytest.raises(TimeoutError, match='NetworkPolicy'):
         await dialer(PRIVATE).dial('10.244.0.5', 53, socket.SOCK_DGRAM)
+
+
+async def test_a_low_port_that_the_host_refuses_is_dialled_in_the_pods_network(machine, monkeypatch):
+    async def refuse(*_, **__):
+        raise ConnectionRefusedError
+
+    to_pods = dialer(())
+    to_pods._lowest_port = 1024
+    assert await to_pods.dial('127.67.0.5', 80) == ('direct', '127.67.0.5', 80)
+    monkeypatch.setattr(dial, 'connect_or_close', refuse)
+    assert await to_pods.dial('127.67.0.5', 80) == ('namespace', '127.67.0.5', 80)

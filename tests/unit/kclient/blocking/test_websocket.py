@@ -75,3 +75,11 @@ def test_endless_output_is_read_in_turns_without_a_wait_between_them(ends, monke
     for message in (b'a', b'b'):
         assert [*client.arrived()] == [message]
         assert not client.wait()
+
+
+def test_a_connection_that_the_server_resets_ends_as_a_closed_one(ends):
+    client, server = ends
+    client.send(b'unread')
+    server.close()
+    assert [*client.arrived()] == []
+    assert not client.is_open
