@@ -140,3 +140,35 @@ def test_a_failed_write_gets_the_line_of_its_step_and_a_class_that_tells_a_full_
     with pytest.raises(BuildError, match='/layer') as raised, errors_at_line(3):
         raise OSError(number, os.strerror(number), b'/layer')
     assert (type(raised.value), raised.value.line) == (kind, 3)
+
+
+def test_a_forgotten_record_is_gone_and_the_others_stay():
+    with cache.opened(ENV) as mine:
+        mine.record('old', {'a': 1})
+        mine.record('kept', {'a': 2})
+        mine.forget('old')
+        assert (mine.recall('old'), mine.recall('kept')) == ({}, {'a': 2})
+
+
+def test_a_damaged_record_is_empty():
+    with cache.opened(ENV) as mine:
+        mine.record('key', {'a': 1})
+        (mine.root / 'records/key').write_bytes(b'damaged')
+        assert mine.recall('key') == {}
+
+
+def test_a_file_that_vanishes_during_a_walk_is_left_out(tmp_path):
+    for name in 'abc':
+        (tmp_path / name).touch()
+    walk = layers.walk(str(tmp_path))
+    assert next(walk)[0] == 'a'
+    (tmp_path / 'b').unlink()
+    assert [name for name, _ in walk] == ['c']
+
+
+def test_the_shared_memory_of_a_build_is_private_and_goes_with_its_files(tmp_path, monkeypatch):
+    monkeypatch.setattr(shared_memory, 'PARENT', tmp_path)
+    with shared_memory.directory() as folder:
+        (folder / 'file').touch()
+        assert (folder.parent, folder.stat().st_mode & 0o777) == (tmp_path, 0o700)
+    assert not folder.exists()

@@ -1,8 +1,12 @@
-"""The span of a run, and the pictures of it that cannot be drawn."""
+"""The span of a run, its tables, and the pictures of it that cannot be drawn."""
+
+import re
+import sys
+from collections import Counter
 
 import pytest
 
-from kubeling.chaos.report import mistake_of_picture
+from kubeling.chaos.report import Report, mistake_of_picture
 from kubeling.chaos.timeline import Timeline, Write
 
 
@@ -29,3 +33,12 @@ def test_a_picture_that_would_fail_is_known_before_the_run(tmp_path, monkeypatch
         patch.setattr('importlib.util.find_spec', lambda _: object() if has_matplotlib else None)
         found = mistake_of_picture(tmp_path / name)
     assert found == mistake.format(path=tmp_path / name)
+
+
+def test_a_terminal_gets_tables_that_explain_each_check(monkeypatch, capsys):
+    monkeypatch.setattr(sys.stdout, 'isatty', lambda: True)
+    monkeypatch.setenv('COLUMNS', '100')
+    Report({'acknowledged': 1200}, {'lost': 2}, Counter(kill=3)).show()
+    shown = ' '.join(re.sub(r'\x1b\[[\d;]*m', '', capsys.readouterr().out).split())
+    assert 'acknowledged 1,200 faults 3 (kill 3)' in shown
+    assert 'lost 2 acknowledged writes that are gone' in shown

@@ -78,3 +78,10 @@ def test_a_file_in_the_working_directory_is_not_mentioned_if_it_is_in_use(data, 
 def test_a_path_is_relative_to_the_file_that_has_it(monkeypatch, key, text, is_path, meant):
     monkeypatch.setenv('HOME', '/home/ada')
     assert configpaths.anchored(key, text, Path('/srv/shop/kubeling.yaml'), is_path=is_path) == meant
+
+
+def test_a_file_beyond_the_limit_is_refused(data, monkeypatch):
+    monkeypatch.setattr(configfile.goyaml, 'SETTINGS_BYTES_MAX', 4)
+    written(data / 'kubeling.yaml', 1)
+    with pytest.raises(ClusterError, match=r'kubeling\.yaml.* 4 bytes'):
+        adopted(data)

@@ -49,3 +49,8 @@ def test_no_command_runs_outside_the_network_that_it_cannot_enter(layout, monkey
         shell.run(layout, 'node-2', pytest.fail, ENV)
     with pytest.raises(ClusterError, match='the nodes of this machine are: node-1, node-2'):
         shell.run(layout, 'node-3', pytest.fail, ENV)
+
+
+def test_a_cluster_that_the_machine_reaches_directly_has_no_shell(tmp_path):
+    with pytest.raises(ClusterError, match='`kctl shell` is for a cluster with private addresses'):
+        shell.run(Layout(tmp_path), None, pytest.fail, ENV)

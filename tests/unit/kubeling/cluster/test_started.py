@@ -9,7 +9,7 @@ import pytest
 
 from kcore.env import Env
 from kubeling.cluster.container import lifecycle
-from kubeling.cluster.directory import started, supervisors
+from kubeling.cluster.directory import known, started, supervisors
 from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.lifecycle import launch
 from kubeling.cluster.settings.layout import Layout
@@ -102,3 +102,14 @@ def test_the_start_in_a_terminal_makes_the_directory_the_users_own(data, base, m
     with pytest.raises(Started):
         launch.supervise(new, override(port_base=base), 1, ENV)
     assert started.directories(ENV) == [new]
+
+
+def test_no_directory_counts_as_started_while_a_record_cannot_be_read(data, tmp_path):
+    start(data)
+    (tmp_path / 'share/kubeling/started' / ('0' * 64)).mkdir()
+    assert started.directories(ENV) == []
+
+
+def test_no_directory_is_known_if_their_list_cannot_be_read(data, tmp_path):
+    touch(tmp_path / 'share/kubeling', 'clusters')
+    assert known.directories(ENV) == []

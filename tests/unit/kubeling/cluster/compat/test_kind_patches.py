@@ -254,3 +254,12 @@ kubeadmConfigPatches:
 - "{kind: ClusterConfiguration, apiServer: {certSANs: null, extraArgs: null}}"
 """)
     assert (found.settings.values.tls_sans, found.apis) == (('a.test',), ['api/all=true'])
+
+
+@pytest.mark.parametrize('content', ['{', '[]', '{"auths": 1}'])
+def test_a_mounted_login_file_of_another_form_is_refused(tmp_path, content):
+    file = tmp_path / 'logins'
+    file.write_text(content)
+    mount = {'hostPath': str(file), 'containerPath': '/var/lib/kubelet/config.json'}
+    with pytest.raises(ClusterError, match="does not have the form of Docker's config"):
+        planned(f'nodes: {json.dumps([{"extraMounts": [mount]}])}')

@@ -7,7 +7,9 @@ import pytest
 from kclient.blocking.errors import Unreachable
 from kclient.errors import ApiError
 from knode.localvolumes.handlers import FRAME_HEADER, RESULT_FRAME, VOLUME_FRAME
+from kubeling.cluster.archives.backup import new_disk
 from kubeling.cluster.archives.backup.volumes import Fleet, Volume
+from kubeling.cluster.errors import ClusterError
 
 VOLUME = Volume(name='pvc-1', owner='default/data', store='s', nodes=['node-1'], size=1)
 
@@ -40,3 +42,24 @@ def test_a_node_may_send_only_the_volumes_that_it_was_asked_for(http, sent, outc
     frames = (VOLUME_FRAME, sent), (RESULT_FRAME, b'{}')
     http.stream.return_value = [FRAME_HEADER.pack(kind, len(data)) + data for kind, data in frames]
     assert Fleet(http).save([VOLUME], Mock()) == {'pvc-1': outcome}
+
+
+def test_a_node_that_breaks_off_within_a_volume_leaves_a_part_that_ends_with_the_error(http):
+    http.stream.return_value = [FRAME_HEADER.pack(VOLUME_FRAME, 5) + b'pvc-1']
+    writer = Mock()
+    assert Fleet(http).save([VOLUME], writer) == {'pvc-1': {'error': 'node node-1: it closed the connection'}}
+    writer.end.assert_called_once_with({'error': 'it closed the connection'})
+
+
+@pytest.mark.parametrize('result', [b'{', b'1'])
+def test_a_restore_fails_if_the_nodes_result_is_malformed(http, result):
+    http.stream.return_value = [FRAME_HEADER.pack(RESULT_FRAME, len(result)) + result]
+    with pytest.raises(ClusterError, match='was not restored: node node-1: its response is malformed'):
+        Fleet(http).replace(VOLUME, iter([]))
+
+
+def test_a_volume_is_not_rebound_while_its_persistent_volume_cannot_be_read(http):
+    http.get.side_effect = ApiError({'code': 500, 'message': 'failed'})
+    with pytest.raises(ApiError, match='failed'):
+        new_disk.rebind(http, VOLUME)
+    http.call.assert_not_called()
