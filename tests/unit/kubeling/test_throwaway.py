@@ -7,6 +7,7 @@ import socket
 import pytest
 
 from kubeling import throwaway
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.overrides import override
 from kubeling.guard.own import ALLOW_VARIABLE
 
@@ -75,3 +76,20 @@ def test_the_command_gets_another_home_if_the_users_has_a_cluster_that_it_may_no
         variables = cluster.wait_until_ready()
     assert variables['KUBECONFIG'] == str(folder / 'kubeconfig')
     assert variables['HOME'] == str(folder / 'home' if is_guarded else home)
+
+
+def test_a_command_line_that_selects_the_users_cluster_is_refused_unless_it_is_allowed(folder, tmp_path, monkeypatch):
+    own = tmp_path / 'user/.kube/config'
+    monkeypatch.setenv('HOME', str(tmp_path / 'user'))
+    monkeypatch.setenv(ALLOW_VARIABLE, '')
+    write_kubeconfig(own, 'https://127.0.0.1:2')
+    write_kubeconfig(folder / 'kubeconfig', 'https://127.0.0.1:1')
+    ours, keepers = socket.socketpair()
+    keepers.sendall(f'ready {json.dumps({"kubeconfig": str(folder / "kubeconfig"), "collection": "c"})}\n'.encode())
+    monkeypatch.setattr(socket, 'socketpair', lambda: (ours, keepers))
+    argv = ['kubectl', '--kubeconfig', str(own)]
+    with throwaway.Throwaway(simulated=True, given=override(), logs=None) as cluster:
+        variables = cluster.wait_until_ready()
+        cluster.check_command(argv, variables | {ALLOW_VARIABLE: '1'})
+        with pytest.raises(ClusterError, match='the command selects your own cluster: the kubeconfig'):
+            cluster.check_command(argv, variables)

@@ -90,3 +90,10 @@ def test_a_process_is_recognised_by_its_pid_file_even_after_the_clock_changed(la
     assert running_process(layout, 'store-1', env) == psutil.Process()
     layout.pid_file('store-1').write_bytes(pid_file_content(os.getpid()).replace(b'"ticks":', b'"ticks":1'))
     assert running_process(layout, 'store-1', env) is None
+
+
+def test_a_component_restarts_as_it_was_if_the_clusters_file_is_damaged(layout, env):
+    upkeep = LocalUpkeep(layout, env, print)
+    component = upkeep.components()[0]
+    (layout.data / 'cluster.json').write_text('{')
+    assert upkeep.replan(component) is component

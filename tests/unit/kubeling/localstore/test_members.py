@@ -128,3 +128,12 @@ def test_a_founder_starts_the_store_and_a_replacement_joins_it(tmp_path):
     assert [line[1:3] for line in lines] == [['-m', 'kstore']] * 2
     configs = [StoreConfig.load(line[3:], prog='kstore') for line in lines]
     assert [(one.id, one.data_dir.name, one.join) for one in configs] == [(1, 'store-1', False), (3, 'store-3', True)]
+
+
+def test_a_power_cut_takes_what_was_written_after_a_truncation(disk, tmp_path):
+    path = tmp_path / 'file'
+    path.write_bytes(b'before')
+    with closing(disk.open_append(path)) as file:
+        file.truncate(2)
+        file.append(b'new')
+    assert disk.controls.lose_unsynced(random.Random(0)) == len(b'new')

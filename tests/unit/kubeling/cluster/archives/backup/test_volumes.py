@@ -2,10 +2,12 @@
 
 from unittest.mock import Mock
 
+import orjson
 import pytest
 
 from kclient.blocking.errors import Unreachable
 from kclient.errors import ApiError
+from kcore.contracts.localvolumes import STORE_KEY
 from knode.localvolumes.handlers import FRAME_HEADER, RESULT_FRAME, VOLUME_FRAME
 from kubeling.cluster.archives.backup import new_disk
 from kubeling.cluster.archives.backup.volumes import Fleet, Volume
@@ -63,3 +65,24 @@ def test_a_volume_is_not_rebound_while_its_persistent_volume_cannot_be_read(http
     with pytest.raises(ApiError, match='failed'):
         new_disk.rebind(http, VOLUME)
     http.call.assert_not_called()
+
+
+def test_a_persistent_volume_that_was_deleted_but_not_created_again_is_printed(http):
+    def affinity(store):
+        rule = {'key': STORE_KEY, 'operator': 'In', 'values': [store]}
+        return {'nodeAffinity': {'required': {'nodeSelectorTerms': [{'matchExpressions': [rule]}]}}}
+
+    old = {'metadata': {'name': 'pvc-1', 'uid': 'u', 'annotations': {}}, 'spec': affinity('lost')}
+    http.get.side_effect = [old, ApiError({'code': 404, 'message': 'not found'})]
+    http.call.side_effect = [{}, Unreachable('no answer')]
+    with pytest.raises(ClusterError, match='their PersistentVolume was not replaced: no answer') as raised:
+        new_disk.rebind(http, VOLUME)
+    assert orjson.loads(str(raised.value).splitlines()[-1])['spec'] == affinity('s')
+
+
+def test_the_loaded_images_are_those_of_the_nodes_that_answer(http):
+    ready = {'conditions': [{'type': 'Ready', 'status': 'True'}]}
+    nodes = [{'metadata': {'name': name, 'labels': {STORE_KEY: name}}, 'status': ready} for name in 'ab']
+    images = [{'pinned': True, 'tags': ['loaded:1']}, {'pinned': False, 'tags': ['pulled:1']}]
+    http.get.side_effect = [{'items': nodes}, {}, {}, Unreachable('no answer'), {'items': images}]
+    assert Fleet(http).loaded_images() == ['loaded:1']
