@@ -358,3 +358,11 @@ def test_a_frozen_placement_keeps_its_shares_and_ends_a_move():
     moving = decided(ON_A).spec | {'requiredIn': [{'name': 'a'}]}
     assert bindings.running(moving) == {'a': 2, 'b': 2}
     assert bindings.running(bindings.frozen(moving, {'a': member('a'), 'b': member('b')})) == {'b': 2}
+
+
+@pytest.mark.parametrize('path', ['/spec/missing/image', '/spec/images/1/image', '/spec/images/first/image'])
+def test_an_image_override_is_refused_if_its_path_leads_nowhere(path):
+    thing = {'apiVersion': 'a.test/v1', 'kind': 'Thing', 'metadata': {}, 'spec': {'images': [{'image': 'web:1'}]}}
+    rule = {'predicate': {'path': path}, 'component': 'Tag', 'operator': 'replace', 'value': '2'}
+    with pytest.raises(PatchError, match=f'there is no image at {path}'):
+        override(thing, {'imageOverrider': [rule]})

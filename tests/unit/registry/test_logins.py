@@ -5,6 +5,7 @@ import base64
 import json
 import socket
 import ssl
+from types import SimpleNamespace
 from urllib.parse import parse_qs
 
 import pytest
@@ -341,3 +342,35 @@ async def test_without_the_users_directory_only_the_nodes_own_file_counts(tmp_pa
         (tmp_path / f'{user}.json').write_text(config(user))
     keyring = await docker_logins(Env.real(), None, ['r.test'], tmp_path / 'node.json')
     assert [login.username for login in keyring.logins('r.test/app')] == ['node']
+
+
+@pytest.mark.parametrize('output', [b'text', b'{}'])
+async def test_a_credential_helper_that_prints_no_login_is_named(home, monkeypatch, output):
+    async def run(*_, **__):
+        return SimpleNamespace(code=0, stdout=output)
+
+    monkeypatch.setattr('knode.images.registry.dockerconfig.run', run)
+    file = write(home / '.docker' / 'config.json', {'credsStore': 'odd'})
+    [problem] = (await docker_logins(Env.real(), file.parent, ['r.test'])).skipped
+    assert problem.endswith('failed for r.test: its output is not a JSON object with Username and Secret')
+
+
+@pytest.mark.parametrize('body', ['text', '{}', '[]'])
+async def test_a_token_service_that_answers_without_a_token_is_named(serve, connect, body):
+    async def token(_):
+        return web.Response(text=body)
+
+    registry = await serve()
+    registry._token = token
+    with pytest.raises(RegistryRefused, match='gave no token'):
+        await connect(registry, VALID).document('manifests/1')
+
+
+async def test_a_host_that_cannot_be_looked_up_is_in_no_insecure_network(monkeypatch):
+    async def addresses_of(_):
+        raise socket.gaierror(socket.EAI_NONAME, 'Name or service not known')
+
+    monkeypatch.setattr('knode.images.registry.hosts.addresses_of', addresses_of)
+    hosts = Hosts.of({}, ['127.0.0.0/8'])
+    [endpoint] = hosts.endpoints('r.test')
+    assert (await hosts.resolved(endpoint.url)).is_in_networks == {'r.test': False}

@@ -281,3 +281,8 @@ def test_a_rule_over_the_limit_of_one_call_is_named_and_ends_the_evaluation(monk
     rules = [{'rule': 'self.all(a, a >= 0)', 'message': 'costly'}, {'rule': 'false'}]
     [(_, message)] = judged({'type': 'array', 'items': INT, RULES: rules}, [0] * 1_000)
     assert message.endswith('will be run due to call cost exceeds limit for rule: costly')
+
+
+def test_a_message_expression_that_fails_gives_way_to_the_plain_message() -> None:
+    props = ruled('self.min <= self.max', message='min is too big', messageExpression='self.name')
+    assert judged(props, {'spec': {'min': 3, 'max': 2}}) == [('spec', 'Invalid value: "object": min is too big')]

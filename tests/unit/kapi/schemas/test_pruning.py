@@ -10,7 +10,7 @@ from kapi.schemas.builtin import builtin_definitions
 from kapi.schemas.props import EMBEDDED_RESOURCE, child_schemas, mentions
 from kapi.schemas.pruning import AddedDefaults, Default, WholeFloat
 from kapi.schemas.schema import ObjectWithPairs
-from kapi.schemas.structural import Shape
+from kapi.schemas.structural import Shape, StructuralSchema
 from kcore.features.gates import DEFAULT
 from tests.support.kapi.crd.schemas import INT, OLDEST, STR, fields
 from tests.support.kapi.crd.things import INNER
@@ -122,3 +122,10 @@ def test_a_part_of_a_schema_that_is_no_object_is_passed_over():
     assert list(child_schemas(props)) == [INNER]
     assert mentions(props, EMBEDDED_RESOURCE)
     assert not mentions(None, EMBEDDED_RESOURCE)
+
+
+def test_a_stored_object_for_which_later_defaults_are_too_large_is_only_pruned(monkeypatch):
+    monkeypatch.setattr(pruning, 'DEFAULTS_BYTES_MAX', 10)
+    schema = StructuralSchema(fields(rows={'type': 'array', 'items': fields(a=STR | {'default': 'text'})}), 'v1', 'K')
+    assert schema.settled({'rows': [{}], 'unknown': 1}) == {'rows': [{'a': 'text'}]}
+    assert schema.settled({'rows': [{}, {}, {}], 'unknown': 1}) == {'rows': [{}, {}, {}]}

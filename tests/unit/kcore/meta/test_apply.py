@@ -243,3 +243,11 @@ def test_a_field_left_out_stays_if_any_of_many_managers_owns_it(others):
     for key in shared:
         live = applied(live, thing(labels={key: ''}), Manager(key, 'Apply', 'v1'))
     assert applied(live, thing(labels={'kept': ''}))['metadata']['labels'] == shared | {'kept': ''}
+
+
+def test_kubectl_takes_over_nothing_if_the_last_applied_configuration_is_not_json():
+    live = thing({'replicas': 1}, annotations={lastapplied.LAST_APPLIED: '{"spec":'})
+    client_side = Manager('kubectl-client-side-apply', 'Update', 'v1')
+    live['metadata']['managedFields'] = record_update(None, live, SCHEMA, client_side, NOW)
+    [conflict] = apply(live, thing({'replicas': 2}), SCHEMA, Manager('kubectl', 'Apply', 'v1'), NOW).conflicts
+    assert conflict.owner.name == 'kubectl-client-side-apply'

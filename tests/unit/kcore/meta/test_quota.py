@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from kcore.meta.podresources import exactly, in_integers, pod_total
-from kcore.meta.quota import best_effort, in_scope, usage_of
+from kcore.meta.quota import PENDING_ANNOTATION, best_effort, in_scope, pending_of, usage_of
 
 
 def c(cpu: str, **more: Any) -> dict[str, Any]:
@@ -90,3 +90,8 @@ def test_the_class_in_a_pods_status_decides_its_scope():
     pod = {'spec': {'containers': [{}]}}
     assert in_scope(quota, 'pods', pod)
     assert not in_scope(quota, 'pods', pod | {'status': {'qosClass': 'Guaranteed'}})
+
+
+@pytest.mark.parametrize('text', ['[', '7'])
+def test_a_malformed_annotation_holds_no_reservations(text):
+    assert pending_of({'metadata': {'annotations': {PENDING_ANNOTATION: text}}}) == []

@@ -131,3 +131,11 @@ def test_a_traced_node_says_that_it_isolates_nothing_and_how_to_get_namespaces(w
     row = capability_rows(Capabilities(ids=UserIdMode.TRACED), None, Settings(**IN_DOCKER), why_traced=why)[0]
     assert row.have == f'tracing, which is no isolation ({why or "on request"})'
     assert remedy in row.remedy
+
+
+def test_a_node_that_keeps_a_single_id_for_its_data_says_how_to_get_a_range(monkeypatch):
+    monkeypatch.setattr(capabilities, 'best_user_id_mode', lambda: UserIdMode.RANGE)
+    can = Capabilities(ids=UserIdMode.SINGLE, kept_ids=UserIdMode.SINGLE, refusals={})
+    [row] = [row for row in capability_rows(can, None, Settings()) if row.what == 'users']
+    assert row.have == 'a single user id in each container, as when the data were written'
+    assert row.remedy == capabilities.TO_RANGE

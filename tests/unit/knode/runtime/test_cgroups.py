@@ -2,10 +2,11 @@
 
 import dataclasses
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from knode.node.hierarchies import Hierarchies, lineages, mounted
+from knode.node.hierarchies import Hierarchies, lineages, mounted, of_this_process
 from knode.runtime import capabilities, cgroups
 from knode.runtime.cgroups import Cgroups, delegated, files
 from knode.runtime.driver import ContainerRecord, Handle, Limits
@@ -225,3 +226,9 @@ def test_a_sweep_removes_the_empty_groups_of_pods_and_keeps_the_others(unified, 
     (tmp_path / 'k/podu2/c1').mkdir(parents=True)
     unified.sweep()
     assert [group.name for group in tmp_path.glob('k/pod*')] == ['podu1']
+
+
+def test_a_kernel_without_control_groups_has_no_hierarchies():
+    env = Mock()
+    env.disk.read.side_effect = [b'', FileNotFoundError()]
+    assert of_this_process(env) == (Hierarchies(False), '')

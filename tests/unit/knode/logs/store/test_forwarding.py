@@ -9,6 +9,7 @@ from aiohttp import web
 
 from kcore.tasks import start_detached, stop
 from knode.logs.store.forward import LogForwarder
+from knode.logs.store.targets import Elasticsearch, Retry
 from knode.node.config import NodeConfig
 from tests.lab.waiting import WITHIN_S
 from tests.support.knode.logs.store.fixtures import Node, numbers
@@ -120,3 +121,10 @@ async def test_loki_gets_the_lines_after_an_outage_and_none_again_after_a_restar
 def test_unusable_settings_are_refused(settings, message):
     with pytest.raises(ValueError, match=message):
         NodeConfig(**CONFIG, **settings)
+
+
+@pytest.mark.parametrize('body', ['<html>', '{}', '{"items": 1}'])
+def test_lines_are_sent_again_if_the_answer_is_not_one_of_the_bulk_api(body):
+    with pytest.raises(Retry) as raised:
+        Elasticsearch().rejections(200, body.encode(), 1)
+    assert str(raised.value) == f'status 200: {body}'
