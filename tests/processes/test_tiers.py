@@ -18,9 +18,11 @@ from tests.lab.waiting import until_sync
 
 def test_it():
     (pathlib.Path.home() / 'same').mkdir()
+    pathlib.Path('same').mkdir()
+    shared = pathlib.Path(__file__).parent
     with socket.create_server(('127.0.0.1', 10999)), socket.create_connection(('127.0.0.1', 10999)):
-        pathlib.Path(os.environ['PYTEST_XDIST_WORKER']).touch()
-        until_sync(lambda: os.path.exists('gw0') and os.path.exists('gw1'))
+        (shared / os.environ['PYTEST_XDIST_WORKER']).touch()
+        until_sync(lambda: (shared / 'gw0').exists() and (shared / 'gw1').exists())
 """
 REPEATED = """
 import pytest
@@ -161,7 +163,7 @@ def test_the_summary_names_a_test_that_exceeds_its_budget(run, tmp_path):
 
 
 @pytest.mark.needs('root', 'lab')
-def test_two_workers_use_the_same_port_and_the_same_file_of_their_home(run, tmp_path):
+def test_two_workers_use_the_same_port_and_the_same_file_of_their_home_and_of_their_directory(run, tmp_path):
     (tmp_path / 'tests/unit/test_it.py').write_text(SAME_PORT)
     assert ' 2 passed in' in run('-p', 'xdist', '-p', 'tests.support.isolation', '-n2', '--dist=each', 'tests/unit')
 
