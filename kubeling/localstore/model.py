@@ -1,7 +1,7 @@
 """What a correct store answers, and what it changes. It shares no code with the store's state machine."""
 
 import operator
-from bisect import bisect_left, bisect_right
+from bisect import bisect_left, bisect_right, insort
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
@@ -30,6 +30,8 @@ FIRST_REVISION = 1
 Changes = dict[bytes, KeyValue | None]
 """The keys that one revision has written, and with None those that it has deleted."""
 
+_MOVES_MAX = 1_000
+"""The most keys that are inserted into a sorted list, or removed from it, one by one. For more it is sorted anew."""
 _ABSENT = KeyValue(b'', b'', 0, 0, 0, 0)
 _FIELDS = {'CREATE': 'create_revision', 'MOD': 'mod_revision'}
 _RELATIONS: Mapping[int, Callable[[Any, Any], Any]] = {
@@ -57,16 +59,51 @@ class Versions:
                 self._revisions[key].append(revision)
                 if kv and kv.lease:
                     self._ever_leased[kv.lease].add(key)
-        self._keys = sorted(self._revisions)
+        self._live: list[bytes] = []
+        self._live_at = FIRST_REVISION
+        """The revision whose keys `_live` has, in order. A check reads the revisions nearly in their order."""
+        self._holders: dict[bytes, tuple[int, bytes]] = {}
 
     def at(self, key: bytes, revision: int) -> KeyValue | None:
         revisions = self._revisions.get(key, ())
         position = bisect_right(revisions, revision)
         return self.changes[revisions[position - 1]][key] if position else None
 
-    def keys(self, start: bytes, end: bytes) -> list[bytes]:
-        """The keys of a range that have ever existed."""
-        return self._keys[bisect_left(self._keys, start) : None if end == NO_END else bisect_left(self._keys, end)]
+    def count(self, start: bytes, end: bytes, revision: int) -> int:
+        return len(self._places(start, end, revision))
+
+    def keys(self, start: bytes, end: bytes, revision: int, part: slice = slice(None)) -> list[bytes]:
+        """The keys that a range has at a revision, or a part of them."""
+        places = self._places(start, end, revision)
+        return [self._live[place] for place in places[part]]
+
+    def holder(self, name: bytes, revision: int) -> bytes:
+        """The oldest key below the name of a lock, or none. All its waiters ask for that at each revision."""
+        if self._holders.get(name, (0,))[0] != revision:
+            queue = [self.at(key, revision) for key in self.keys(name + b'/', name + b'0', revision)]
+            oldest = min(filter(None, queue), key=_field(SortTarget.CREATE), default=_ABSENT)
+            self._holders[name] = revision, oldest.key
+        return self._holders[name][1]
+
+    def _places(self, start: bytes, end: bytes, revision: int) -> range:
+        if revision != self._live_at:
+            self._move_to(min(revision, self.revision))
+        live = self._live
+        return range(bisect_left(live, start), len(live) if end == NO_END else bisect_left(live, end))
+
+    def _move_to(self, revision: int) -> None:
+        low, high = sorted((self._live_at, revision))
+        touched = {key for between in range(low + 1, high + 1) for key in self.changes.get(between, ())}
+        turned = {key for key in touched if bool(self.at(key, low)) != bool(self.at(key, high))}
+        self._live_at = revision
+        if len(turned) > _MOVES_MAX:
+            self._live = sorted(turned.symmetric_difference(self._live))
+            return
+        for key in turned:
+            if self.at(key, revision):
+                insort(self._live, key)
+            else:
+                del self._live[bisect_left(self._live, key)]
 
     def end_of(self, lease: int, revision: int) -> Changes:
         """What the end of a lease changes, if the store is at a revision."""
@@ -83,7 +120,7 @@ class Versions:
 
 
 class Model:
-    """A store at one revision, for one call. Its methods are those of `StoreClient`."""
+    """A store at one revision, for one call. Its methods are those of `StoreClient`, and `holder`."""
 
     def __init__(self, versions: Versions, revision: int) -> None:
         self._versions = versions
@@ -111,7 +148,17 @@ class Model:
         sort: Sequence[int] = (0, 0),
         bounds: Sequence[int] = (0, 0, 0, 0),
     ) -> RangeReply:
-        found = self._read(start, end, revision)
+        is_descending = sort[1] == SortOrder.DESCEND
+        is_page = limit > 0 and sort[0] == SortTarget.KEY and not any(bounds)
+        if end is not None and not self.changes and (count_only or is_page):
+            at = revision if revision > 0 else self._before
+            count = self._versions.count(start, end, at)
+            page = slice(-limit - 1, None) if is_descending else slice(limit + 1)
+            keys = [] if count_only else self._versions.keys(start, end, at, page)
+            found = [kv for key in keys if (kv := self._versions.at(key, at))]
+        else:
+            found = self._read(start, end, revision)
+            count = len(found)
         min_mod, max_mod, min_create, max_create = bounds
         matches = [
             kv
@@ -119,9 +166,9 @@ class Model:
             if min_mod <= kv.mod_revision <= (max_mod or kv.mod_revision)
             and min_create <= kv.create_revision <= (max_create or kv.create_revision)
         ]
-        matches.sort(key=_field(SortTarget(sort[0])), reverse=sort[1] == SortOrder.DESCEND)
+        matches.sort(key=_field(SortTarget(sort[0])), reverse=is_descending)
         listed = [kv._replace(value=b'') if keys_only else kv for kv in matches[: limit if limit > 0 else None]]
-        return RangeReply(self.revision(), len(found), len(matches) > len(listed), listed)
+        return RangeReply(self.revision(), count, len(matches) > len(listed), listed)
 
     def put(self, key: bytes, value: bytes, *, lease: int = 0, prev_kv: bool = False) -> WriteReply:
         return self._put(key, value, lease, PutFlag.PREV_KV if prev_kv else 0)
@@ -146,7 +193,13 @@ class Model:
             self.delete(key)
         return CasReply(self.revision(), succeeded, current)
 
-    def txn(self, compare: Sequence[Any], success: Sequence[Any], failure: Sequence[Any] = ()) -> TxnReply:
+    def holder(self, name: bytes) -> bytes:
+        """The key that etcd's services Lock and Election name as the holder or the leader."""
+        return self._versions.holder(name, self._before)
+
+    def txn(
+        self, compare: Sequence[Any], success: Sequence[Any], failure: Sequence[Any] = (), *, serializable: bool = False
+    ) -> TxnReply:
         succeeded = all(self._holds(*condition) for condition in compare)
         steps: Mapping[int, Callable[..., Any]] = {
             Do.PUT: self._put,
@@ -160,12 +213,12 @@ class Model:
     def _read(self, start: bytes, end: bytes | None, revision: int = 0) -> list[KeyValue]:
         """The keys of a range at a revision; with 0 as they are now, after this call's own writes."""
         own = self.changes if revision <= 0 else {}
+        at = revision if revision > 0 else self._before
         if end is None:
             keys = [start]
         else:
             written = (key for key in own if start <= key and (end == NO_END or key < end))
-            keys = sorted({*self._versions.keys(start, end), *written})
-        at = revision if revision > 0 else self._before
+            keys = sorted({*self._versions.keys(start, end, at), *written})
         return [kv for key in keys if (kv := own[key] if key in own else self._versions.at(key, at))]
 
     def _holds(self, key: bytes, end: bytes | None, target: int, relation: int, operand: int | bytes) -> bool:

@@ -75,3 +75,36 @@ def test_a_transaction_reads_its_own_writes_but_not_in_the_past(model):
 )
 def test_a_comparison_must_hold_for_all_keys_and_a_missing_key_has_no_value(model, compare, holds):
     assert model.txn([compare], []).succeeded == holds
+
+
+def queue(rounds, backlog):
+    """The changes of a queue: a backlog in one revision, and then a put and a deletion in each round."""
+    keys = [b'/q/%06d' % n for n in range(backlog + rounds)]
+    changes = {2: {key: KeyValue(key, b'', 2, 2, 1, 0) for key in keys[:backlog]}}
+    for n in range(rounds):
+        revision = 3 + 2 * n
+        changes[revision] = {keys[backlog + n]: KeyValue(keys[backlog + n], b'', revision, revision, 1, 0)}
+        changes[revision + 1] = {keys[n]: None}
+    return keys, changes
+
+
+@pytest.mark.parametrize('backlog', [1, 2_000])
+def test_the_head_of_a_queue_costs_what_it_returns(backlog, monkeypatch):
+    rounds = 500
+    keys, changes = queue(rounds, backlog)
+    versions = Versions(changes)
+    Model(versions, 2).range(b'/q/', b'/q0', limit=1)
+    looks = []
+    monkeypatch.setattr(versions, 'at', lambda *asked: looks.append(asked) or Versions.at(versions, *asked))
+    for n in range(rounds):
+        reply = Model(versions, 3 + 2 * n).range(b'/q/', b'/q0', limit=1)
+        assert (reply.count, reply.more, reply.kvs[0].key) == (backlog + 1, True, keys[n])
+    assert len(looks) <= 10 * rounds
+
+
+def test_the_keys_of_a_range_are_right_in_any_order_of_revisions():
+    keys, changes = queue(700, 1_200)
+    versions = Versions(changes)
+    for done in (700, 0, 3, 2, 650, 651):
+        assert versions.keys(b'/q/', NO_END, 2 + 2 * done) == keys[done : 1_200 + done]
+    assert versions.keys(b'/q/', NO_END, 1) == []
