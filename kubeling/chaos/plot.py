@@ -12,6 +12,7 @@ from matplotlib.collections import LineCollection
 from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 from matplotlib.patches import Patch
+from matplotlib.ticker import LogFormatter
 
 from kubeling.chaos.timeline import Election, Role, Timeline, Write
 
@@ -34,6 +35,13 @@ STAR: dict[str, Any] = {
     'markeredgecolor': 'black',
     'linestyle': '',
 }
+
+
+class _PlainLogFormatter(LogFormatter):
+    """Labels the ticks between the powers of ten on a narrow axis, with plain numbers."""
+
+    def __call__(self, x: float, pos: int | None = None) -> str:
+        return super().__call__(x, pos) and f'{x:,.10g}'
 
 
 def draw(timelines: Mapping[str, Timeline], path: Path, title: str) -> None:
@@ -84,6 +92,7 @@ def _writes(axes: Axes, timeline: Timeline) -> None:
         waits = [[(write.began - zero, _latency_ms(write)), (write.ended - zero, _latency_ms(write))] for write in slow]
         axes.add_collection(LineCollection(waits, color=color, alpha=0.3, linewidth=1, rasterized=True))
     axes.yaxis.set_major_formatter('{x:,.10g}')
+    axes.yaxis.set_minor_formatter(_PlainLogFormatter())
     axes.tick_params(labelbottom=False)
     axes.grid(axis='y', alpha=0.3)
 
