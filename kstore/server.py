@@ -54,10 +54,22 @@ class Site(NamedTuple):
     """A task that runs beside the member."""
 
 
-async def run(config: StoreConfig, env: Env, ready: Ready, site: Site | None = None, *, drains: bool = True) -> None:
+type Observe = Callable[[Member, LazyFrontend], None]
+
+
+async def run(
+    config: StoreConfig,
+    env: Env,
+    ready: Ready,
+    site: Site | None = None,
+    *,
+    drains: bool = True,
+    observe: Observe | None = None,
+) -> None:
     """Serve until cancelled; `ready` is called once a leader is known. `site` replaces `--listen` and the TLS flags.
 
     drains: whether a cancellation begins an orderly stop (see `kstore.member.shutdown`). A second one cuts that short.
+    observe: gets the member before it applies or serves anything.
 
     Raises Unusable; OSError when the address is taken; Refused when the data directory is in use, or another member's.
     """
@@ -69,7 +81,7 @@ async def run(config: StoreConfig, env: Env, ready: Ready, site: Site | None = N
         datadir.check_owner(config.data_dir, env.disk, config.id)
         try:
             _ensure_log(config, env)
-            await _serve(config, env, ready, site or _one_port(config, env), drains=drains)
+            await _serve(config, env, ready, site or _one_port(config, env), drains=drains, observe=observe)
         except Exception as e:
             found = next((cause for cause in causes(e) if isinstance(cause, Corrupt | LogCorrupt)), None)
             if found is None:
@@ -100,7 +112,9 @@ def _one_port(config: StoreConfig, env: Env) -> Site:
     return Site([Port(config.listen, listening)], dialling)
 
 
-async def _serve(config: StoreConfig, env: Env, ready: Ready, site: Site, *, drains: bool) -> None:
+async def _serve(
+    config: StoreConfig, env: Env, ready: Ready, site: Site, *, drains: bool, observe: Observe | None
+) -> None:
     claim = partial(datadir.claim_directory, config.data_dir, env.disk, config.id)
     backend = LmdbBackend(config.data_dir / 'state', converting=claim)
     with contextlib.ExitStack() as on_error:
@@ -110,6 +124,8 @@ async def _serve(config: StoreConfig, env: Env, ready: Ready, site: Site, *, dra
     frontend = member.http_frontend = LazyFrontend(member, env)
     member.verifier.urgent = backend.converted  # the checksums cannot tell what was damaged before
     try:
+        if observe is not None:
+            observe(member, frontend)
         claim()
         await member.node.recover()  # until then the tables may be older than what this member has acknowledged
         with contextlib.ExitStack() as listeners:

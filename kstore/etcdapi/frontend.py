@@ -27,10 +27,12 @@ from kstore.member.connection import IN_RESERVE_S
 from kstore.member.member import CONNECTIONS_MAX, Member
 
 if TYPE_CHECKING:
-    from kstore.etcdapi.core import EtcdApi
+    from kstore.etcdapi.core import EtcdApi, Handler
     from kstore.etcdapi.dispatch import Dispatcher
 
 OnLost = Callable[[Exception | None], None]
+type Wrap = Callable[[str, Handler], Handler]
+"""Takes the name of a method and its handler, and returns the handler to use."""
 GRPC_OVERHEAD_BYTES = 512 * 1024
 """A message may be this much larger than a write, as in etcd."""
 TLS_BUFFER_BYTES = 64 * 1024
@@ -46,9 +48,10 @@ _CORS = (
 class Frontend:
     """Serves a member's HTTP/1.1 and HTTP/2 connections: gRPC, the JSON gateway, health and metrics."""
 
-    def __init__(self, member: Member, env: Env) -> None:
+    def __init__(self, member: Member, env: Env, wrap: Wrap) -> None:
         self._member = member
         self._env = env
+        self._wrap = wrap
         self.config = member.config
         most = self.config.max_request_bytes + GRPC_OVERHEAD_BYTES
         self.server = GrpcServer(self._serve_call, failures.status_of, errors.REQUEST_TOO_MANY_REQUESTS, most)
@@ -161,7 +164,8 @@ class Frontend:
             from kstore.etcdapi import core, dispatch, services  # noqa: PLC0415
 
             self._api = core.EtcdApi(self._member, self._env)
-            self._dispatcher = dispatch.Dispatcher(self._api, services.handlers(self._api))
+            handlers = {name: self._wrap(name, handler) for name, handler in services.handlers(self._api).items()}
+            self._dispatcher = dispatch.Dispatcher(self._api, handlers)
         self._dispatcher.serve(path, call)
 
 

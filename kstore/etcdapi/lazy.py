@@ -11,7 +11,7 @@ from kcore.ip import split_address
 from kstore.member.member import Member
 
 if TYPE_CHECKING:
-    from kstore.etcdapi.frontend import Frontend
+    from kstore.etcdapi.frontend import Frontend, Wrap
 
 
 class LazyFrontend:
@@ -22,6 +22,8 @@ class LazyFrontend:
         self._env = env
         self._frontend: Frontend | None = None
         self._is_draining = False
+        self.wrap: Wrap = lambda _, handler: handler
+        """May put another handler in place of a method's own. Set it before the first client arrives."""
 
     def accept(self, transport: asyncio.Transport, first: bytes, on_lost: Callable[[Exception | None], None]) -> None:
         self._opened().accept(transport, first, on_lost)
@@ -55,7 +57,7 @@ class LazyFrontend:
         if self._frontend is None:
             from kstore.etcdapi.frontend import Frontend  # noqa: PLC0415
 
-            self._frontend = Frontend(self._member, self._env)
+            self._frontend = Frontend(self._member, self._env, self.wrap)
             if self._is_draining:
                 self._frontend.drain()
         return self._frontend

@@ -26,10 +26,6 @@ class NotLinearizable(AssertionError):
     """No order of the recorded calls explains their results. The message names a call that does not fit."""
 
 
-class Unexplained(NotLinearizable):
-    """The store has a change that no recorded call can have made."""
-
-
 class Undecided(StoreError):
     """The search was too large: the history says nothing."""
 
@@ -49,6 +45,7 @@ def check(
     """
     answered = []
     unanswered = []
+    unordered = []
     for op in sorted(operations, key=lambda op: op.call):
         if op.end == NEVER:
             if op.kind not in (*READS, 'lease_revoke'):
@@ -56,10 +53,12 @@ def check(
         elif isinstance(op.result, Exception) and not isinstance(op.result, LeaseNotFound):
             continue  # it did nothing, and its answer says nothing about the state
         elif op.options.get('serializable') or op.options.get('revision', 0) > 0:  # it may come from any member
-            if mistake := _mistake_by_itself(op, versions):
-                raise NotLinearizable(mistake)
+            unordered.append(op)
         else:
             answered.append(op)
+    for op in sorted(unordered, key=lambda op: max(op.options.get('revision', 0), 0) or _told(op) or 0):
+        if mistake := _mistake_by_itself(op, versions):
+            raise NotLinearizable(mistake)
     _Search(answered, unanswered, versions, is_foreign).run()
 
 
@@ -100,7 +99,7 @@ def _agrees(op: Operation, expected: Any) -> bool:
 
 
 def _told(op: Operation) -> int | None:
-    """The revision that an answer names. Those about leases name none."""
+    """The revision that an answer names. Those about leases and holders name none."""
     revision: int | None = op.result if op.kind == 'revision' else getattr(op.result, 'revision', None)
     return revision
 
@@ -235,13 +234,16 @@ class _Search:
             if is_due and (mistake := _mistake_by_itself(op, self._versions) or self._mistake_of_order(op, told or 0)):
                 return NotLinearizable(mistake)
         waiting = [self._ops[n] for n in candidates]
+        first = min(waiting, key=lambda op: op.end)
+        if first.kind == 'holder':
+            return NotLinearizable(f'a second holder:\n  {first}\nbut that key was never the oldest during the call')
         is_late = any((_told(op) or NEVER) <= state.revision for op in waiting)
         lacks_lease = any(_told(op) and step(State(state.revision), op, self._versions) for op in waiting)
         if is_at_end or is_late or lacks_lease:
             listed = '\n  '.join(map(str, waiting[:6]))
             return NotLinearizable(f'after revision {state.revision}, none of these calls can come next:\n  {listed}')
         changes = brief(self._versions.changes[revision])
-        return Unexplained(f'no recorded call explains revision {revision}, which has the changes {changes}')
+        return NotLinearizable(f'no recorded call explains revision {revision}, which has the changes {changes}')
 
     def _mistake_of_order(self, op: Operation, told: int) -> str:
         """Name a call that was answered before this one began, and yet comes after it by its revision."""

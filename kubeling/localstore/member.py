@@ -1,9 +1,10 @@
 """A store member for faults: the real one, with a disk that can be slow, full or lose power, and a clock that can jump.
 
-    python -m kubeling.localstore.member PARENT CONTROLS ROUTES FLAGS...
+    python -m kubeling.localstore.member PARENT CONTROLS ROUTES INNER RECORDS FLAGS...
 
 PARENT is the id of the process that it must not outlive, and CONTROLS a directory that it shares with that one. ROUTES
-maps the ports of the other members to the parent's proxies, as JSON.
+maps the ports of the other members to the parent's proxies, as JSON. Those proxies and the parent dial the port INNER,
+so all who arrive at `--listen` are clients. Their calls are recorded in the directory RECORDS, unless that is empty.
 """
 
 import asyncio
@@ -21,8 +22,12 @@ from pathlib import Path
 
 from kcore import imports
 from kcore.env import Env, ProtocolFactory, RealAppendFile, RealClock, RealDisk, RealNetwork
-from kcore.env.faulty import SlowDisk, SlowFile
+from kcore.env.accepting import RealServer
+from kcore.env.faulty import FaultyLink, SlowDisk, SlowFile, Wire, WireQuality
+from kcore.ip import split_address
 from kubeling.cluster.forks import die_with_parent
+from kubeling.localstore.clients import ClientConnection
+from kubeling.localstore.witness import Witness
 
 SECTOR = 512
 POWER_FAILS = signal.SIGUSR1
@@ -35,6 +40,8 @@ DISK_CHANGED = signal.SIGWINCH
 
 It is one that a member ignores while it still starts.
 """
+CLIENTS_CHANGED = signal.SIGURG
+"""The signal at which a member reads the quality of the link to its clients. It too is ignored until then."""
 
 
 class Controls:
@@ -45,6 +52,8 @@ class Controls:
         self._clock = directory / 'clock'
         self._file_limit = directory / 'file-limit'
         self._sync_delay = directory / 'sync-delay'
+        self._clients = directory / 'clients'
+        self._clients_applied = directory / 'clients-applied'
         self._synced = directory / 'synced'
         self._synced.mkdir(parents=True, exist_ok=True)
 
@@ -67,6 +76,20 @@ class Controls:
         if self._file_limit.exists():
             _, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
             resource.setrlimit(resource.RLIMIT_FSIZE, (int(_read(self._file_limit)), hard))
+
+    def set_clients(self, outgoing: WireQuality, incoming: WireQuality) -> None:
+        RealDisk().replace(self._clients, json.dumps([outgoing, incoming]).encode(), sync=False)
+
+    def apply_to_clients(self, link: FaultyLink) -> None:
+        """In the member: give the link to its clients the quality that was set last, and confirm that."""
+        if self._clients.exists():
+            text = _read(self._clients)
+            for wire, quality in zip(link, json.loads(text), strict=True):
+                wire.set(WireQuality(*quality))
+            RealDisk().replace(self._clients_applied, text.encode(), sync=False)
+
+    def has_applied_clients(self) -> bool:
+        return self._clients_applied.exists() and _read(self._clients_applied) == _read(self._clients)
 
     def note_of(self, file: Path) -> Path:
         """The file that says up to which byte `file` is synced, and then names it."""
@@ -153,8 +176,23 @@ class _Clock(RealClock):
 
 
 class _Network(RealNetwork):
-    def __init__(self, routes: Mapping[str, int]) -> None:
+    def __init__(self, routes: Mapping[str, int], outer: int, inner: int, witness: Witness | None) -> None:
+        """outer, inner: the member's port for clients, and that for all others."""
         self._routes = routes
+        self._outer = outer
+        self._inner = inner
+        self._witness = witness
+        self.clients = FaultyLink(Wire(), Wire())
+
+    async def listen(
+        self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
+    ) -> RealServer:
+        if port != self._outer:
+            return await super().listen(factory, host, port, tls=tls)
+        self._inner_server = await super().listen(factory, host, self._inner, tls=tls)  # it ends with the process
+        return await super().listen(
+            lambda: ClientConnection(factory(), self.clients, self._witness), host, port, tls=tls
+        )
 
     async def connect(
         self, factory: ProtocolFactory, host: str, port: int, *, tls: ssl.SSLContext | None = None
@@ -162,7 +200,7 @@ class _Network(RealNetwork):
         return await super().connect(factory, host, self._routes[str(port)], tls=tls)
 
 
-def main(parent: str, directory: str, routes: str, *flags: str) -> int:
+def main(parent: str, directory: str, routes: str, inner: str, records: str, *flags: str) -> int:
     die_with_parent(int(parent), signal.SIGKILL)
     # The member's start is part of each measured pause, so it imports its modules as `python -m kstore` does.
     with imports.quickly():
@@ -176,7 +214,12 @@ def main(parent: str, directory: str, routes: str, *flags: str) -> int:
     controls.apply_to(disk)
 
     async def serve(config: StoreConfig, env: Env, ready: process.Ready) -> None:
-        await run(config, replace(env, disk=disk, clock=_Clock(controls), net=_Network(json.loads(routes))), ready)
+        witness = Witness(Path(records), f'store-{config.id}', env.clock) if records else None
+        net = _Network(json.loads(routes), split_address(config.listen)[1], int(inner), witness)
+        asyncio.get_running_loop().add_signal_handler(CLIENTS_CHANGED, controls.apply_to_clients, net.clients)
+        controls.apply_to_clients(net.clients)
+        faulty = replace(env, disk=disk, clock=_Clock(controls), net=net)
+        await run(config, faulty, ready, observe=witness.observe if witness else None)
 
     return process.main('kstore', serve, StoreConfig.load(list(flags), prog='kstore'))
 

@@ -43,7 +43,7 @@ class Member:
 
     @property
     def name(self) -> str:
-        return f'member {self.place}'
+        return f'store-{self.place}'
 
     @property
     def data(self) -> Path:
@@ -118,6 +118,10 @@ class Members:
     def endpoints(self) -> list[tuple[str, int]]:
         return [member.address for member in self.members]
 
+    def inner_address(self, member: Member) -> tuple[str, int]:
+        """Where we and the other members reach a member, without being recorded or cut off as its clients are."""
+        return member.address
+
     def argv(self, member: Member) -> list[str]:
         return [sys.executable, '-m', 'kstore', *self.flags_of(member)]
 
@@ -143,7 +147,7 @@ class Members:
 
     def client_of(self, member: Member, deadline_s: float) -> StoreClient:
         """A client that talks only to this member."""
-        return StoreClient([member.address], self.env, deadline_s=deadline_s, follow_leader=False)
+        return StoreClient([self.inner_address(member)], self.env, deadline_s=deadline_s, follow_leader=False)
 
     async def serves(self, member: Member, *, alone: bool = False) -> bool:
         """Wait until the member answers a linearizable read, or has ended. Raises MemberDied, TimeoutError.

@@ -7,12 +7,10 @@ import asyncio
 import concurrent.futures
 import contextlib
 import functools
-import itertools
 import math
 import os
 import threading
 from collections.abc import Callable, Coroutine, Sequence
-from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Concatenate, Self, get_args
 
@@ -21,32 +19,31 @@ from kcore.counts import counted
 from kcore.env import Env
 from kcore.ip import join_address
 from kstore.client import StoreClient
-from kstore.errors import LeaseNotFound, StoreError, Timeout
+from kstore.errors import StoreError, Timeout
 from kstore.model import NO_END
 from kubeling.chaos.report import mistake_of_picture
-from kubeling.chaos.timeline import SILENT_S, Role, Strike, Timeline
-from kubeling.cluster.directory.faults import Direction, Fault
+from kubeling.chaos.timeline import SILENT_S, Timeline
+from kubeling.cluster.directory.faults import Direction, Fault, Kind, parse_rate
 from kubeling.folders import test_folder
-from kubeling.localstore import linear
-from kubeling.localstore.faulty import FaultyMembers, delay_syncs
-from kubeling.localstore.history import NEVER, History, Recording, RecordingClient
-from kubeling.localstore.journal import FIRST_KEY, Journal
-from kubeling.localstore.members import HEAL_S, POLL_S, Member, kill
-from kubeling.localstore.model import Versions
+from kubeling.localstore.faults import CLIENTS, StoreFaults
+from kubeling.localstore.faulty import FaultyMembers
+from kubeling.localstore.history import Operation
+from kubeling.localstore.members import HEAL_S, POLL_S, Member
+from kubeling.localstore.witness import moment
+from kubeling.text.durations import Duration, seconds_of
 
 MEMBERS_MAX = 25
 """The most members of a local store. Each has a proxy to every other one."""
 WAIT_S = 30.0
 """How long `leader` and `check` wait for a quorum."""
-OTHER_WRITERS = 'If clients other than those of `client()` have written, call `check(other_writers=True)`.'
+FIRST_KEY = b'\0'
+
+Who = int | str
+"""A member's number, its name such as `store-2`, `store-leader` or `store-follower`."""
 
 
-@dataclass(frozen=True)
-class _Injected:
-    fault: Fault
-    member: Member
-    strike: Strike
-    undo: contextlib.ExitStack
+class NoCalls(ValueError):
+    """There is nothing to check."""
 
 
 def _on_own_loop[**P, T](
@@ -64,12 +61,13 @@ def _on_own_loop[**P, T](
 class LocalStore:
     """A new store on free ports of loopback, which is deleted at the end of its `async with` block.
 
-    A plain `with` gives a `SyncLocalStore`. Members are numbered from 1. A fault holds when its method returns, and
-    lasts until `heal`. Methods raise ValueError for a wrong argument, and MemberDied.
+    A plain `with` gives a `SyncLocalStore`. Members are numbered from 1. A fault's method returns its victim's number
+    once the fault holds. It lasts for `duration`, or until `heal`. Methods raise ValueError for a wrong argument, and
+    MemberDied.
     """
 
     def __init__(self, members: int = 3, *, flags: Sequence[str] = (), record: bool = True) -> None:
-        """flags: those of `python -m kstore`, for every member. record: keep the history in memory, for `check`."""
+        """flags: those of `python -m kstore`, for every member. record: keep the history, for `check` and `plot`."""
         if type(members) is not int or not 1 <= members <= MEMBERS_MAX:
             raise ValueError(f'a local store has 1 to {MEMBERS_MAX} members, not {members!r}')
         if isinstance(flags, str):
@@ -78,9 +76,7 @@ class LocalStore:
         self._flags = flags
         self._env = Env.real()
         self._timeline = Timeline()
-        self._recording = Recording(History(), Journal(), self._timeline.writes) if record else None
-        self._client_numbers = itertools.count(1)
-        self._faults: list[_Injected] = []
+        self._is_recorded = record
         self._loop: asyncio.AbstractEventLoop | None = None
         self._closing = asyncio.Event()
         self._resources = contextlib.ExitStack()
@@ -112,7 +108,11 @@ class LocalStore:
             raise ValueError('a LocalStore starts only once: make a new one')
         self.directory = resources.enter_context(test_folder())
         """The folder with the members' data, and their logs `store-N.log`."""
-        self._store = FaultyMembers(self._env, self.directory, len(self.members), self._flags)
+        self._records = self.directory / 'calls'
+        self._env.disk.mkdir(self._records)
+        records = self._records if self._is_recorded else None
+        self._store = FaultyMembers(self._env, self.directory, len(self.members), self._flags, records=records)
+        self._faults = StoreFaults(self._store, self._timeline)
         loop = self._loop = asyncio.new_event_loop()
 
         def serve() -> None:
@@ -140,6 +140,7 @@ class LocalStore:
 
     async def _live(self) -> None:
         await self._closing.wait()
+        self._faults.close()
         others = asyncio.all_tasks() - {asyncio.current_task()}
         for task in others:  # a call that is under way could start a member
             task.cancel()
@@ -152,14 +153,8 @@ class LocalStore:
         for member in store.members:
             connect = functools.partial(store.client_of, member, SILENT_S)
             self._observers.append(tasks.start_detached('role', self._timeline.follow_role(member.place, connect)))
-        if self._recording:
-            self._observers.append(tasks.start_detached('journal', self._follow(self._recording.journal)))
         await self._until_whole()
         self._began = self._env.clock.monotonic()
-
-    async def _follow(self, journal: Journal) -> None:
-        async with self._store.client(HEAL_S) as client:
-            await journal.follow(client)
 
     async def _until_whole(self) -> None:
         async with asyncio.timeout(HEAL_S):
@@ -181,20 +176,32 @@ class LocalStore:
         """The URL of each member, for etcd's clients."""
         return [f'http://{join_address(*endpoint)}' for endpoint in self.endpoints]
 
-    def client(self, member: int | None = None, *, deadline_s: float = 5.0) -> StoreClient:
-        """A new client for `async with`, whose calls are recorded. With `member` it talks only to that one."""
+    def client(self, member: int | str | None = None, *, deadline_s: float = 5.0) -> StoreClient:
+        """A new client for `async with`. With a member's number or name, it talks only to that one."""
         endpoints = self.endpoints if member is None else [self._member(member).address]
-        if self._recording is None:
-            return StoreClient(endpoints, self._env, deadline_s=deadline_s)
-        name = f'client {next(self._client_numbers)}'
-        return RecordingClient(name, self._recording, endpoints, self._env, deadline_s=deadline_s)
+        return StoreClient(endpoints, self._env, deadline_s=deadline_s)
 
-    def _member(self, number: int) -> Member:
+    def _member(self, who: Who) -> Member:
         self._require_running()
-        if number not in self.members:
-            hint = '; `await` is missing' if asyncio.iscoroutine(number) else ''
-            raise ValueError(f'there is no member {number!r}: they are numbered 1 to {len(self.members)}{hint}')
-        return self._store.members[self.members.index(number)]
+        for member in self._store.members:
+            if who in (member.place, member.name):
+                return member
+        hint = '; `await` is missing' if asyncio.iscoroutine(who) else ''
+        if isinstance(who, str):
+            hint = ', and named like store-1. A fault also takes store-leader and store-follower'
+        raise ValueError(f'there is no member {who!r}: they are numbered 1 to {len(self.members)}{hint}')
+
+    async def _who(self, who: Who) -> Member:
+        """Find a member, also by its role. A follower is the first one without a fault."""
+        if who not in ('store-leader', 'store-follower'):
+            return self._member(who)
+        leader = self._member(await self.leader())
+        if who == 'store-leader':
+            return leader
+        for member in self._store.members:
+            if member is not leader and not self._faults.of(member):
+                return member
+        raise ValueError(f'no follower is without a fault{self._said_faults()}')
 
     @_on_own_loop
     async def leader(self, *, within_s: float = WAIT_S) -> int:
@@ -223,154 +230,142 @@ class LocalStore:
         return False
 
     def _said_faults(self) -> str:
-        return ''.join(f'; {injected.fault}' for injected in self._faults)
+        return ''.join(f'; {fault}' for fault in self._faults.of(None))
 
     # -- faults --------------------------------------------------------------------------------------------------
 
     @_on_own_loop
-    async def kill(self, member: int) -> None:
-        """End a member by SIGKILL. It stays down until `restart` or `heal`."""
-        victim = self._member(member)
-        if victim.is_running():
-            self._end_faults(victim, 'freeze')
-            self._inject(Fault('kill', victim.name), victim)
-            kill(victim)
-        self._store.raise_deaths()
+    async def kill(self, member: Who, *, duration: Duration | None = None) -> int:
+        """End a member by SIGKILL, and keep it down."""
+        victim = await self._who(member)
+        return await self._inject(Fault('kill', victim.name), duration)
 
     @_on_own_loop
-    async def restart(self, member: int) -> None:
+    async def restart(self, member: Who) -> int:
         """Start a member again with its data, after a SIGKILL if it runs. It then answers, but may have to catch up."""
-        victim = self._member(member)
-        await self.kill(member)
-        self._store.start(victim)
-        await self._store.serves(victim, alone=True)
-        self._end_faults(victim, 'kill')
+        number = await self.kill(member)
+        await self._faults.heal(self._member(number), 'kill')
+        return number
 
     @_on_own_loop
-    async def freeze(self, member: int) -> None:
+    async def freeze(self, member: Who, *, duration: Duration | None = None) -> int:
         """Stop a member by SIGSTOP. Its connections stay open, but it sends no response."""
-        victim = self._member(member)
+        victim = await self._who(member)
         if not victim.is_running():
             self._store.raise_deaths()
             raise ValueError(f'{victim.name} is killed, and cannot be frozen')
-        self._inject(Fault('freeze', victim.name), victim).callback(victim.thaw)
-        victim.freeze()
+        return await self._inject(Fault('freeze', victim.name), duration)
 
     @_on_own_loop
-    async def cut(self, member: int, *, peer: int | None = None, direction: Direction = 'both') -> None:
-        """Cut a member off from the other members, or from one `peer`. Clients still reach it.
+    async def cut(
+        self, member: Who, *, peer: Who | None = None, direction: Direction = 'both', duration: Duration | None = None
+    ) -> int:
+        """Cut a member off from the other members, from one `peer`, or with `peer='clients'` from all its clients.
 
         direction: `in` for only what it receives, and `out` for only what it sends.
         """
-        victim = self._member(member)
-        self._inject(Fault('cut', victim.name, self._peer(victim, peer, direction), direction), victim)
+        victim = await self._who(member)
+        other = await self._peer(victim, peer, direction)
+        return await self._inject(Fault('cut', victim.name, other, direction), duration)
 
     @_on_own_loop
     async def slow(
         self,
-        member: int,
+        member: Who,
         *,
+        sync: Duration | None = None,
+        delay: Duration | None = None,
+        bandwidth: str = '',
+        peer: Who | None = None,
+        direction: Direction = 'both',
+        duration: Duration | None = None,
         sync_s: float = 0.0,
         delay_s: float = 0.0,
         bits_per_s: float = 0.0,
-        peer: int | None = None,
-        direction: Direction = 'both',
-    ) -> None:
-        """Add `sync_s` to each fsync of a member, or give its links to the others a delay or a bandwidth.
+    ) -> int:
+        """Add `sync` to each fsync of a member, or give its links a `delay` or a `bandwidth` such as `10mbit`.
 
-        peer, direction: which links, as for `cut`.
+        peer, direction: which links, as for `cut`. The last three arguments give the amounts as plain numbers.
         """
-        victim = self._member(member)
-        amounts = (sync_s, delay_s, bits_per_s)
+        amounts = (
+            sync_s if sync is None else seconds_of(sync),
+            delay_s if delay is None else seconds_of(delay),
+            parse_rate(bandwidth) if bandwidth else bits_per_s,
+        )
         if not any(amounts) or not all(isinstance(n, int | float) and 0 <= n < math.inf for n in amounts):
-            raise ValueError('slow takes a positive number for sync_s, delay_s or bits_per_s')
-        other = self._peer(victim, peer, direction) if delay_s or bits_per_s else ''
-        undo = self._inject(Fault('slow', victim.name, other, direction, *amounts), victim)
-        undo.callback(delay_syncs, victim, 0.0)
-        delay_syncs(victim, max(injected.fault.sync_s for injected in self._faults if injected.member is victim))
+            raise ValueError('slow takes a positive number for sync, delay or bandwidth')
+        victim = await self._who(member)
+        other = await self._peer(victim, peer, direction) if any(amounts[1:]) else ''
+        return await self._inject(Fault('slow', victim.name, other, direction, *amounts), duration)
 
     @_on_own_loop
-    async def heal(self) -> None:
-        """End all faults and start the killed members. Returns once every member serves under one leader."""
-        for member in self._store.members:
-            self._end_faults(member, 'freeze', 'cut', 'slow')
-        await self._store.run(*self._store.members)
-        for member in self._store.members:
-            self._end_faults(member, 'kill')
-        await self._until_whole()
+    async def heal(self, member: Who | None = None, *, fault: Kind | None = None) -> None:
+        """End all faults, or only those of a member or of a kind, and start the members that are no longer killed.
 
-    def _peer(self, victim: Member, peer: int | None, direction: Direction) -> str:
+        If no fault is left, it returns once every member serves under one leader.
+        """
+        if fault not in (None, *get_args(Kind)):
+            raise ValueError(f"fault is 'cut', 'slow', 'freeze' or 'kill', not {fault!r}")
+        await self._faults.heal(None if member is None else await self._who(member), fault)
+        if not self._faults.of(None):
+            await self._store.run(*self._store.members)
+            await self._until_whole()
+
+    async def _peer(self, victim: Member, peer: Who | None, direction: Direction) -> str:
         if direction not in get_args(Direction):
             raise ValueError(f"direction is 'both', 'in' or 'out', not {direction!r}")
-        if len(self.members) == 1 or peer == victim.place:
-            raise ValueError(f'{victim.name} has links only to other members')
-        return '' if peer is None else self._member(peer).name
+        if peer == CLIENTS:
+            return CLIENTS
+        name = (await self._who(peer)).name if peer not in (None, '') else ''
+        if len(self.members) == 1 or name == victim.name:
+            raise ValueError(f'{victim.name} has links only to other members, and to its clients')
+        return name
 
-    def _inject(self, fault: Fault, victim: Member) -> contextlib.ExitStack:
-        """Note a fault, and apply it to the links. Returns the stack that is closed at its end."""
-        self._store.raise_deaths()
-        leads = self._timeline.role_at(victim.place) is Role.LEADER
-        strike = Strike(fault.kind, victim.place, leads, self._env.clock.monotonic(), math.inf)
-        self._timeline.strikes.append(strike)
-        undo = contextlib.ExitStack()
-        if fault.is_of_links:
-            undo.enter_context(self._store.links.suffering(fault))
-        self._faults.append(_Injected(fault, victim, strike, undo))
-        return undo
-
-    def _end_faults(self, member: Member, *kinds: str) -> None:
-        for injected in [one for one in self._faults if one.member is member and one.fault.kind in kinds]:
-            self._faults.remove(injected)
-            injected.undo.close()
-            injected.strike.ended = self._env.clock.monotonic()
+    async def _inject(self, fault: Fault, duration: Duration | None) -> int:
+        victim = self._member(fault.victim)
+        await self._faults.inject(fault, victim, None if duration is None else seconds_of(duration))
+        return victim.place
 
     # -- the history ---------------------------------------------------------------------------------------------
 
     @_on_own_loop
     async def check(self, *, other_writers: bool = False) -> int:
-        """Check that the recorded calls so far are linearizable, and return their number. It needs a quorum.
+        """Check that the calls of all clients so far are linearizable, and return their number. It needs a quorum.
 
-        other_writers: accept changes that no recorded call has made, as those of etcd's clients.
+        other_writers: has no effect, because every writer is recorded.
         Raises NotLinearizable, and StoreError if it cannot tell.
         """
-        if self._recording is None or not self._recording.history.operations:
-            raise ValueError('no call was recorded: that needs a client of `client()`, and `record=True`')
-        history = self._recording.history
-        last = Recording(History(now=history.now), self._recording.journal, [])
+        from kubeling.localstore import calls  # noqa: PLC0415 — it loads etcd's messages
+
+        clock = self._env.clock
+        if not (self._is_recorded and await asyncio.to_thread(calls.has_any, self._records)):
+            raise NoCalls('no call was recorded: that needs a client that reads or writes keys, and `record=True`')
         try:
-            async with RecordingClient('the check', last, self.endpoints, self._env, deadline_s=WAIT_S) as client:
-                await client.range(FIRST_KEY, NO_END)  # this last read of all keys reveals lost writes
-                moment = history.now()
-                recorded = [op if op.end < moment else replace(op, end=NEVER) for op in list(history.operations)]
-                await last.journal.reach(await StoreClient.revision(client))
+            inner = [self._store.inner_address(member) for member in self._store.members]
+            async with StoreClient(inner, self._env, deadline_s=WAIT_S) as client:
+                began = moment(clock)
+                everything = await client.range(FIRST_KEY, NO_END)  # this last read of all keys reveals lost writes
+                last = Operation('the check', 'range', (FIRST_KEY, NO_END), began, moment(clock), everything)
+                await client.revision()  # its member has then recorded the changes of all calls that have ended
         except StoreError as e:
             self._store.raise_deaths()
             raise StoreError(f'the history cannot be checked: {e}{self._said_faults()}') from e
-        changes = last.journal.changes.copy()
-
-        def search() -> None:
-            versions = Versions(changes)
-            # A lease without keys ends unseen, so its refusals cannot be judged.
-            judged = [op for op in (*recorded, *last.history.operations) if not isinstance(op.result, LeaseNotFound)]
-            try:
-                linear.check(judged, versions, lambda revision: other_writers or versions.may_end_a_lease(revision))
-            except linear.Unexplained as e:
-                raise linear.NotLinearizable(f'{e}\n{OTHER_WRITERS}') from None
-
-        await asyncio.to_thread(search)
-        return len(recorded)
+        return await asyncio.to_thread(calls.check, self._records, last)
 
     @_on_own_loop
     async def plot(self, path: str | os.PathLike[str]) -> None:
-        """Draw the recorded writes, the faults and the members' roles so far into a `.svg` or `.png` file."""
+        """Draw the writes of all clients, the faults and the members' roles so far into a `.svg` or `.png` file."""
         if mistake := mistake_of_picture(Path(path), 'plot'):
             raise ValueError(mistake)
         so_far = self._timeline.between(self._began, self._env.clock.monotonic())
-        title = f'{counted(len(so_far.writes), "attempt")} to write, {counted(len(so_far.strikes), "fault")}'
+        until = moment(self._env.clock)
 
         def draw() -> None:
             from kubeling.chaos import plot  # noqa: PLC0415 — needs matplotlib
+            from kubeling.localstore import calls  # noqa: PLC0415
 
+            so_far.writes = calls.read(self._records, until).writes
+            title = f'{counted(len(so_far.writes), "attempt")} to write, {counted(len(so_far.strikes), "fault")}'
             plot.draw({'store': so_far}, Path(path), title)
 
         await asyncio.to_thread(draw)

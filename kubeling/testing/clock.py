@@ -1,8 +1,6 @@
 """The clock of a test cluster."""
 
 import asyncio
-import math
-import re
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from datetime import datetime, timedelta
@@ -15,21 +13,13 @@ from kubeling.testing.errors import UsageError, as_usage
 from kubeling.testing.mistakes import Ledger, awaited, entered
 from kubeling.text import durations
 
-Duration = float | str | timedelta
-"""Seconds, or text such as `90s`, `1h30m` or `7d`."""
+Duration = durations.Duration
 POLL_S = 0.1
 
 
 def seconds(duration: Duration) -> float:
-    if isinstance(duration, str):
-        with as_usage():
-            duration = durations.parse_seconds(
-                re.sub(r'^(\d+)d(?![a-z])', lambda days: f'{24 * int(days[1])}h', duration)
-            )
-    value = duration.total_seconds() if isinstance(duration, timedelta) else duration
-    if not 0 <= value < math.inf:
-        raise UsageError(f'a duration must be finite and not negative: {value:g}s')
-    return value
+    with as_usage():
+        return durations.seconds_of(duration)
 
 
 def live_loop(purpose: str) -> LiveLoop:

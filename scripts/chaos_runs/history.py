@@ -12,7 +12,7 @@ from kcore import tasks
 from kstore.client import StoreClient
 from kstore.errors import LeaseNotFound, StoreError
 from kstore.model import Event
-from kubeling.localstore.journal import Journal
+from scripts.chaos_runs.journal import Journal
 from tests.support.sim.kstore import judges
 from tests.support.sim.kstore.history import History, plain
 from tests.support.sim.kstore.ledger import Ended, Ledger

@@ -112,14 +112,26 @@ async def test_the_check_rejects_a_store_whose_followers_read_without_the_leader
             await store.check()
 
 
+async def test_a_member_that_is_cut_from_its_clients_leads_on_and_serves_them_after_the_healing(local_store):
+    store = local_store
+    leader = await store.cut('store-leader', peer='clients')
+    async with store.client(leader, **PATIENT) as cut_off, store.client(leader % 3 + 1, **PATIENT) as other:
+        held_back = asyncio.create_task(cut_off.put(b'/a', b'late'))
+        await other.put(b'/a', b'early')
+        assert (await store.leader(), held_back.done(), await store.check()) == (leader, False, 1)
+        await store.heal(leader, fault='cut')
+        assert (await held_back).revision == 3
+    assert await store.check() == 2
+
+
 async def test_the_check_rejects_a_store_that_acknowledges_a_value_and_keeps_the_old_one(plant):
     plant(DROPS_A_VALUE)
     async with LocalStore(1) as store, store.client(**PATIENT) as client:
         await client.put(b'/a', b'old')
         assert await store.check() == 1
         await client.put(b'/a', b'new')
-        with pytest.raises(NotLinearizable, match=r"a lost write:\n  client 1: put\(b'/a', b'new'\)"):
-            await store.check(other_writers=True)
+        with pytest.raises(NotLinearizable, match=r"a lost write:\n  \S+ at store-1: put\(b'/a', b'new'\)"):
+            await store.check()
 
 
 async def test_the_check_rejects_a_store_whose_disk_has_lost_a_write_that_nobody_reads(tmp_path):
@@ -138,7 +150,7 @@ async def test_the_check_rejects_a_store_whose_disk_has_lost_a_write_that_nobody
             await store.check()
 
 
-async def test_the_end_of_a_lease_and_a_compaction_pass_but_other_writers_must_be_declared():
+async def test_the_end_of_a_lease_and_a_compaction_and_a_client_of_ones_own_pass():
     async with LocalStore(1) as store, store.client(**PATIENT) as client:
         lease = await client.lease_grant(60)
         await client.put(b'/leased', b'', lease=lease)
@@ -146,13 +158,11 @@ async def test_the_end_of_a_lease_and_a_compaction_pass_but_other_writers_must_b
         with pytest.raises(LeaseNotFound):
             await client.put(b'/late', b'', lease=lease)
         await client.compact((await client.put(b'/a', b'1')).revision)
-        (await client.range(b'/', b'0')).kvs.clear()  # the history has its own copy
+        await client.range(b'/', b'0')
         assert await store.check() == 4
         async with StoreClient(store.endpoints, Env.real(), **PATIENT) as other:
             await other.put(b'/a', b'2')
-        with pytest.raises(NotLinearizable, match=r'(?s)explains revision 5.*other_writers=True'):
-            await store.check()
-        assert await store.check(other_writers=True) == 4
+        assert await store.check() == await store.check(other_writers=True) == 5
 
 
 def test_mistakes_are_refused_with_their_cause(tmp_path):

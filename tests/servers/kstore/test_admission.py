@@ -118,7 +118,7 @@ async def test_a_lowered_limit_of_open_files_closes_only_the_clients_in_the_new_
 @simulated()
 async def test_a_probe_beyond_a_limit_stays_only_long_enough_for_a_health_check(store, open_files, monkeypatch):
     monkeypatch.setattr('kstore.etcdapi.frontend.CONNECTIONS_MAX', 2)
-    frontend = Frontend(store.member, store.leader().host.env)
+    frontend = Frontend(store.member, store.leader().host.env, lambda _, handler: handler)
     sockets = [Socket(frontend.probe_connection(), descriptor=number) for number in (RESERVE, 3, 4)]
     await asyncio.sleep(IN_RESERVE_S - 0.1)
     assert [socket.is_open for socket in sockets] == [True, True, True]

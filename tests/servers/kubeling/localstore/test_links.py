@@ -71,7 +71,7 @@ async def test_a_shared_link_holds_back_only_the_member_that_is_cut_off_until_th
 
 
 async def test_a_member_dials_the_proxy_of_a_port_and_keeps_its_tls(ends):
-    network = _Network({'0': ends.port})
+    network = _Network({'0': ends.port}, 0, 0, None)
     dialling = asyncio.create_task(
         network.connect(asyncio.Protocol, HOST, 0, tls=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
     )

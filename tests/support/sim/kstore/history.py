@@ -1,11 +1,13 @@
 """What clients asked and were told, with their watches and leases: the input of every checker."""
 
+import copy
+import itertools
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from kstore.model import KeyValue
-from kubeling.localstore import history
-from kubeling.localstore.history import NEVER
+from kstore.model import DeleteReply, KeyValue, RangeReply, TxnReply
+from kubeling.localstore.history import CERTAIN, NEVER, Operation
 
 
 @dataclass
@@ -56,11 +58,31 @@ class LeaseRun:
 
 
 @dataclass
-class History(history.History):
+class History:
     """Everything that the checkers judge, but for the ledger (see `ledger.py`)."""
 
+    operations: list[Operation] = field(default_factory=list)
+    now: Callable[[], int] = field(default_factory=lambda: itertools.count(1).__next__)
+    """Many things happen at one instant of a clock, and a checker needs to know which came first."""
     watches: list[WatchRun] = field(default_factory=list)
     leases: dict[int, LeaseRun] = field(default_factory=dict)
+
+    async def record[T](
+        self, client: str, kind: str, method: Callable[..., Awaitable[T]], /, *arguments: Any, **options: Any
+    ) -> T:
+        """Call the method, and note what came of it."""
+        op = Operation(client, kind, arguments, self.now(), options=options)
+        self.operations.append(op)
+        try:
+            result = await method(*arguments, **options)
+        except CERTAIN as e:
+            op.result = type(e)(str(e))  # without the frames of its traceback
+            op.end = self.now()
+            raise
+        has_lists = isinstance(result, RangeReply | DeleteReply | TxnReply)  # which the caller may change
+        op.result = copy.deepcopy(result) if has_lists else result
+        op.end = self.now()
+        return result
 
 
 def plain(kv: KeyValue | None) -> tuple[Any, ...] | None:

@@ -209,14 +209,14 @@ def test_writes_without_a_response_are_tried_in_each_selection_but_not_in_each_o
     steps = []
     step = linear.step
     monkeypatch.setattr(linear, 'step', lambda *arguments: steps.append(1) or step(*arguments))
-    with pytest.raises(linear.Unexplained, match='explains revision 8'):
+    with pytest.raises(linear.NotLinearizable, match='explains revision 8'):
         linear.check(*one_revision_too_many(6))
     assert len(steps) < 720
 
 
 @pytest.mark.parametrize(
     ('limit', 'error', 'text'),
-    [(4, linear.Unexplained, 'explains revision 5'), (3, linear.Undecided, '3 writes without a response')],
+    [(4, linear.NotLinearizable, 'explains revision 5'), (3, linear.Undecided, '3 writes without a response')],
 )
 def test_a_search_beyond_the_limit_is_undecided(monkeypatch, limit, error, text) -> None:
     """Three writes leave a choice in four configurations: at first, and after each single write."""

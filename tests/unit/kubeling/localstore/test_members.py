@@ -116,7 +116,7 @@ def test_only_a_running_member_has_a_pid_and_takes_signals(tmp_path):
     member.process = None
     member.thaw()
     assert signals == [signal.SIGSTOP]
-    with pytest.raises(AssertionError, match='member 2 is not running'):
+    with pytest.raises(AssertionError, match='store-2 is not running'):
         _ = member.pid
 
 

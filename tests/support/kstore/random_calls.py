@@ -1,20 +1,17 @@
-"""The model behind `LocalStore.check` gives the real store's answer to every kind of call."""
+"""Random calls of all kinds, for the model behind `LocalStore.check`."""
 
-import contextlib
 import random
 
-import pytest
-
-from kcore import tasks
-from kstore.errors import BadRequest, FutureRevision, KeyNotFound
-from kstore.model import NO_END, Do, Target
-from kubeling.localstore import linear
-from kubeling.localstore.history import History, Recording, RecordingClient
-from kubeling.localstore.journal import Journal
-from kubeling.localstore.model import Versions
+from kcore.etcd import messages as pb
+from kstore.model import NO_END, Do, PutFlag, RangeFlag, RangeQuery, Target
 
 KEYS = [b'a', b'b', b'c', b'd', b'e']
 VALUES = [b'', b'1', b'2']
+PUT_FLAGS = ('prev_kv', 'ignore_value', 'ignore_lease')
+RANGE_FIELDS = (
+    'key', 'range_end', 'limit', 'revision', 'sort_target', 'sort_order',
+    'min_mod_revision', 'max_mod_revision', 'min_create_revision', 'max_create_revision',
+)  # fmt: skip
 
 
 class Calls:
@@ -60,6 +57,7 @@ class Calls:
             lambda: client.get(key, revision=self.past(), serializable=flag),
             lambda: client.range(*self.span(), limit=rng.randrange(3), sort=sort, bounds=bounds, keys_only=flag),
             lambda: client.range(*self.span(), revision=self.past(), count_only=flag),
+            lambda: client.range(*self.span(), limit=rng.randrange(3), revision=self.past(), sort=(0, sort[1])),
             lambda: client.delete_range(*self.span(), prev_kv=flag),
             lambda: client.delete(key),
             lambda: client.cas(key, self.past(), b'2', lease=rng.choice([0, self.lease])),
@@ -69,20 +67,40 @@ class Calls:
         ]
         return rng.choice(calls)()
 
+    def any_of_etcd(self, client):
+        """Make one call in etcd's protocol."""
+        if self.rng.random() < 0.5:
+            return client.call('KV/Txn', self._txn(self.compares(), self.steps(1), self.steps(1)))
+        while not (steps := self.steps(0)):
+            pass
+        operation = self._operation(steps[0])
+        name = operation.WhichOneof('request')
+        return client.call('KV/' + name.removeprefix('request').title().replace('_', ''), getattr(operation, name))
 
-@pytest.mark.parametrize('seed', [1])
-async def test_the_model_accepts_what_the_store_answers_to_random_calls(stores, env, seed):
-    store = await stores(1)
-    recording = Recording(History(), Journal(), [])
-    following = tasks.start_detached('journal', recording.journal.follow(await store.client(deadline_s=60)))
-    async with RecordingClient('c', recording, store.endpoints, env, deadline_s=60) as client:
-        calls = Calls(seed, await client.lease_grant(3600))
-        for _ in range(1000):
-            with contextlib.suppress(BadRequest, KeyNotFound, FutureRevision):
-                calls.revision = (await calls.any(client)).revision
-        await client.lease_revoke(calls.lease)
-        await recording.journal.reach(await client.revision())
-    await tasks.stop(following)
-    versions = Versions(recording.journal.changes)
-    assert versions.revision > 300
-    linear.check(recording.history.operations, versions, versions.may_end_a_lease)
+    def _txn(self, compares, success, failure):
+        operands = ('version', 'create_revision', 'mod_revision', 'value', 'lease')
+        compare = [
+            pb.Compare(key=key, range_end=end, target=target, result=relation, **{operands[target]: operand})
+            for key, end, target, relation, operand in compares
+        ]
+        return pb.TxnRequest(
+            compare=compare, success=map(self._operation, success), failure=map(self._operation, failure)
+        )
+
+    def _operation(self, step):
+        match step:
+            case [Do.PUT, key, value, lease, flags]:
+                names = {name: bool(flags & PutFlag[name.upper()]) for name in PUT_FLAGS}
+                return pb.RequestOp(request_put={'key': key, 'value': value, 'lease': lease, **names})
+            case [Do.DELETE, key, end, flags]:
+                return pb.RequestOp(request_delete_range={'key': key, 'range_end': end, 'prev_kv': bool(flags)})
+            case [Do.TXN, *parts]:
+                return pb.RequestOp(request_txn=self._txn(*parts))
+        query = RangeQuery(*step[1:])
+        request = pb.RangeRequest(
+            **dict(zip(RANGE_FIELDS, (*query[:4], *query[5:]), strict=True)),
+            count_only=bool(query.flags & RangeFlag.COUNT_ONLY),
+            keys_only=bool(query.flags & RangeFlag.KEYS_ONLY),
+            serializable=self.rng.random() < 0.3,
+        )
+        return pb.RequestOp(request_range=request)
