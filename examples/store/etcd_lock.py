@@ -22,7 +22,11 @@ class EtcdLock:
 
     def __init__(self, urls: Sequence[str], name: str, ttl_s: int) -> None:
         self._urls = list(urls)
+        self._url = urls[0]
         self._key = encoded(name)
+        self.valid_until = time.monotonic() + ttl_s
+        """The lease lives at least until then: one TTL after its last acknowledged renewal was sent."""
+        self._is_given_up = False
         self._lease = self._call('lease/grant', TTL=ttl_s)['ID']
         self._is_ours = {'key': self._key, 'target': 'LEASE', 'lease': self._lease}
 
@@ -33,7 +37,18 @@ class EtcdLock:
         return self.is_held()  # a first attempt may have taken it, and lost its response
 
     def is_held(self) -> bool:
-        return bool(self._call('kv/txn', compare=[self._is_ours]).get('succeeded'))
+        return any(kv.get('lease') == self._lease for kv in self._call('kv/range', key=self._key).get('kvs', ()))
+
+    def renew(self) -> bool:
+        """Start the lease's time again. Returns whether the lease still lives, and is still wanted."""
+        sent = time.monotonic()
+        ttl_s = 0 if self._is_given_up else int(self._call('lease/keepalive', ID=self._lease)['result'].get('TTL', 0))
+        self.valid_until = sent + ttl_s
+        return ttl_s > 0
+
+    def give_up(self) -> None:
+        """Let the lease end, which frees the lock."""
+        self._is_given_up = True
 
     def write(self, key: str, value: str) -> bool:
         """Write a key only if the lock is still ours. The holder itself may not know that it has lost it."""
@@ -44,15 +59,16 @@ class EtcdLock:
         """Send a request, which must be safe to repeat, to one member after the other."""
         deadline = time.monotonic() + PATIENCE_S
         while time.monotonic() < deadline:
+            url = self._url
             try:
-                with closing(http.client.HTTPConnection(urlsplit(self._urls[0]).netloc, timeout=ATTEMPT_S)) as member:
+                with closing(http.client.HTTPConnection(urlsplit(url).netloc, timeout=ATTEMPT_S)) as member:
                     member.request('POST', f'/v3/{path}', json.dumps(request))
                     response = member.getresponse()
-                    if response.status == http.HTTPStatus.OK:
+                    if response.status in (http.HTTPStatus.OK, http.HTTPStatus.NOT_FOUND):  # the latter: no such lease
                         return json.load(response)
                     failure = response.read().decode()
-            except OSError as error:
+            except (OSError, http.client.HTTPException) as error:
                 failure = str(error)
-            self._urls.append(self._urls.pop(0))
+            self._url = self._urls[self._urls.index(url) - 1]
             time.sleep(0.05)
         raise TimeoutError(f'no member has served {path}: {failure}')

@@ -14,6 +14,7 @@ from kcore import imports, log
 from kcore.env import Env
 from kcore.meta.times import format_duration
 from kcore.terminal import SIGNAL_EXIT_BASE
+from kctl.verbs import chaos_runs
 from kctl.verbs.lib import flags, forwarding
 from kctl.verbs.lib.clusters import DATA_DIR, NEW_FILE, NOT_EMPTY, OUTER_DATA_DIR, loaded, one_line_errors
 from kctl.verbs.lib.suggestions import SuggestingGroup
@@ -222,3 +223,6 @@ def run(
     if trial.signal:
         raise SystemExit(SIGNAL_EXIT_BASE + trial.signal)
     raise SystemExit(trial.command_code or int(not report.is_clean))
+
+
+command.add_command(chaos_runs.etcd)

@@ -1,4 +1,4 @@
-"""The cases that `kctl chaos run` draws. The cluster must go on serving in each."""
+"""The cases that `kctl chaos run` draws, and `kctl chaos etcd` too. A cluster must go on serving in each."""
 
 import random
 from collections.abc import Sequence
@@ -7,6 +7,8 @@ from kubeling.cluster.directory.faults import Fault
 from kubeling.cluster.settings.components import name_of
 from kubeling.cluster.settings.layout import Layout
 
+DURATIONS_S = (2.0, 3.0, 4.0, 6.0, 15.0)
+"""How long a fault lasts at least. The last outlasts the timeouts of the store and of its clients."""
 SYNC_S = 0.3
 DELAY_S = 0.1
 BITS_PER_S = 10e6
@@ -22,7 +24,7 @@ def draw_cases(
 
     members:  those of the store, the leader first. A seed thus gives the same roles, whichever member leads.
     """
-    cases = _of_store(members, rng, hits_leader) if members else {}
+    cases = cases_of_store(members, rng, hits_leader=hits_leader) if members else {}
     if layout.in_terminals:
         # Clients stay with a server until it fails. Only a fault of each in turn is sure to hit the one in use.
         for n in range(1, layout.settings.apis + 1):
@@ -34,7 +36,8 @@ def draw_cases(
     return cases
 
 
-def _of_store(members: Sequence[str], rng: random.Random, hits_leader: bool) -> dict[str, list[Fault]]:
+def cases_of_store(members: Sequence[str], rng: random.Random, *, hits_leader: bool) -> dict[str, list[Fault]]:
+    """The cases that a store must outlive. members: the leader first."""
     leader, *followers = members
     if len(members) < 3:
         return {'slow disk': [Fault('slow', leader, sync_s=SYNC_S)]}
@@ -52,6 +55,14 @@ def _of_store(members: Sequence[str], rng: random.Random, hits_leader: bool) -> 
         'kill store': [Fault('kill', victim)],
         SLOW_ELECTION: [*(Fault('slow', member, sync_s=SYNC_S) for member in followers), Fault('kill', leader)],
     }
+
+
+def title_of(case: str, faults: Sequence[Fault], leaders: Sequence[str]) -> str:
+    """The name of a case, and what it does to whom."""
+    text = '; '.join(map(str, faults))
+    for leader in leaders:
+        text = text.replace(leader, f'{leader} (leader)')
+    return f'{case}: {text}'
 
 
 def spared(layout: Layout) -> list[str]:
