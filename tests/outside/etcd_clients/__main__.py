@@ -1,5 +1,7 @@
 """Run aetcd, etcd3gw and Patroni on three members of the store, and kill its leader meanwhile.
 
+With --chaos they run under `kctl chaos etcd` instead.
+
 pip installs them into a temporary folder first. Patroni needs PostgreSQL's `pg_config` on the PATH.
 """
 
@@ -23,6 +25,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog='python -m tests.outside.etcd_clients', description=__doc__)
     parser.add_argument('--only', choices=CHECKS, help='one of the clients')
     parser.add_argument('--server', default=f'{shlex.quote(sys.executable)} -m kstore', help='for example etcd')
+    parser.add_argument('--chaos', type=float, metavar='SECONDS', help='for how long each client suffers faults')
     args = parser.parse_args()
     require_linux('etcd_clients', "for Debian's PostgreSQL")
     guard.begin('etcd_clients')
@@ -33,8 +36,13 @@ def main() -> None:
         subprocess.run([sys.executable, '-m', 'pip', *install, *PACKAGES], check=True)
         sys.path.insert(0, str(folder / 'lib'))
         for client in [args.only] if args.only else CHECKS:
-            with Store(shlex.split(args.server), folder / client) as store:
-                CHECKS[client](store)
+            if args.chaos:
+                program = [sys.executable, '-m', f'{__package__}.under_faults', client, name, str(args.chaos)]
+                chaos = [sys.executable, '-m', 'kctl', 'chaos', 'etcd', f'--for={args.chaos}s']
+                subprocess.run([*chaos, '--', *program], check=True)
+            else:
+                with Store(shlex.split(args.server), folder / client) as store:
+                    CHECKS[client](store)
             print(f'{client}: passed', flush=True)
 
 

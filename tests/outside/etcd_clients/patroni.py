@@ -26,7 +26,7 @@ USER = 'nobody' if os.geteuid() == 0 else None
 def check(store: Store) -> None:
     store.leader()
     with contextlib.ExitStack() as stack:
-        servers = {port: stack.enter_context(_server(store, port)) for port in free_ports(3)}
+        servers = {port: stack.enter_context(_server(store.folder, store.ports, port)) for port in free_ports(3)}
         first = _primary(list(servers), replicas=2)
         _query(first, 'create table rows as select 1 as n')
         lost = store.kill_leader()
@@ -45,16 +45,42 @@ def check(store: Store) -> None:
         assert _query(second, 'insert into rows values (3); select sum(n) from rows') == [(6,)]
 
 
+def check_under_faults(folder: Path, members: list[int], seconds: float) -> None:
+    """Insert rows while the store suffers. At most one server takes them, and in the end the others follow it."""
+    with contextlib.ExitStack() as stack:
+        ports = free_ports(3)
+        for port in ports:
+            stack.enter_context(_server(folder, members, port))
+        ends_at = time.monotonic() + seconds
+        _query(_primary(ports, replicas=2), 'create table rows (n int)')
+        inserted = 0
+        while time.monotonic() < ends_at:
+            takers = [port for port in ports if _takes_a_row(port)]
+            assert len(takers) <= 1 or not _takes_a_row(takers[0]), f'{takers} are all primaries'
+            inserted += len(takers)
+            time.sleep(0.5)
+        assert _takes_a_row(_primary(ports, replicas=2))
+        print(f'{inserted} rows were inserted', flush=True)
+
+
+def _takes_a_row(port: int) -> bool:
+    psycopg2 = import_module('psycopg2')
+    try:
+        return bool(_query(port, 'insert into rows values (1) returning n'))
+    except psycopg2.OperationalError, psycopg2.errors.ReadOnlySqlTransaction, psycopg2.errors.UndefinedTable:
+        return False
+
+
 @contextlib.contextmanager
-def _server(store: Store, port: int) -> Iterator[Callable[[], None]]:
+def _server(folder: Path, members: list[int], port: int) -> Iterator[Callable[[], None]]:
     """Run Patroni, and yield a function that kills it with its PostgreSQL."""
-    home = store.folder / f'postgres-{port}'
+    home = folder / f'postgres-{port}'
     home.mkdir()
     if USER:
         shutil.chown(home, USER)
-    (home / 'patroni.yml').write_text(json.dumps(_settings(store, port, home)))
+    (home / 'patroni.yml').write_text(json.dumps(_settings(members, port, home)))
     environ = {'PATH': os.environ['PATH'], 'HOME': str(home), 'PYTHONPATH': sys.path[0]}
-    with (store.folder / f'patroni-{port}.log').open('wb') as log:
+    with (folder / f'patroni-{port}.log').open('wb') as log:
         argv = [sys.executable, '-m', 'patroni', 'patroni.yml']
         process = subprocess.Popen(argv, cwd=home, env=environ, user=USER, stdout=log, stderr=log)
     kill = partial(_kill, process, home / 'data' / 'postmaster.pid')
@@ -64,13 +90,13 @@ def _server(store: Store, port: int) -> Iterator[Callable[[], None]]:
         kill()
 
 
-def _settings(store: Store, port: int, home: Path) -> dict[str, Any]:
+def _settings(members: list[int], port: int, home: Path) -> dict[str, Any]:
     api = f'127.0.0.1:{free_port()}'
     address = f'127.0.0.1:{port}'
     return {
         'scope': 'shop',
         'name': f'postgres-{port}',
-        'etcd3': {'hosts': [f'127.0.0.1:{member}' for member in store.ports]},
+        'etcd3': {'hosts': [f'127.0.0.1:{member}' for member in members]},
         'restapi': {'listen': api, 'connect_address': api},
         'bootstrap': {'dcs': {'ttl': TTL_S, 'loop_wait': 2, 'retry_timeout': 8}, 'initdb': ['no-sync']},
         'watchdog': {'mode': 'off'},
