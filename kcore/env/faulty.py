@@ -9,13 +9,16 @@ import math
 import ssl
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
-from typing import NamedTuple, cast
+from typing import TYPE_CHECKING, NamedTuple, cast
 
 from kcore.env.disk import RealAppendFile, RealDisk
-from kcore.env.net import ProtocolFactory, RealNetwork
+from kcore.env.net import ProtocolFactory, RealNetwork, pool_options
+
+if TYPE_CHECKING:
+    from aiohttp import BaseConnector
 
 TICK_S = 0.002
 """The interval at which a slow wire delivers. A large message arrives in many pieces, as on a real link."""
@@ -154,6 +157,12 @@ class _Connection(asyncio.Protocol):
         else:
             self._incoming.send(self._received, data)
 
+    def eof_received(self) -> None:
+        if self._incoming.is_clear:
+            self._eof_now()
+        else:
+            self._incoming.send(self._received, self._eof_now)
+
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_connected = False
         if self._incoming.is_clear:
@@ -173,11 +182,14 @@ class _Connection(asyncio.Protocol):
         elif self._is_connected:
             self._transport.write(data)
 
+    def writelines(self, pieces: Iterable[bytes]) -> None:
+        self.write(b''.join(pieces))
+
     def get_write_buffer_size(self) -> int:
         return self._sent.size + (self._transport.get_write_buffer_size() if self._is_connected else 0)
 
     def is_closing(self) -> bool:
-        return self._has_hung_up or self._has_ended
+        return self._has_hung_up or self._has_ended or (self._incoming.is_clear and self._transport.is_closing())
 
     def close(self) -> None:
         self._hang_up(self._transport.close)
@@ -203,6 +215,10 @@ class _Connection(asyncio.Protocol):
         if not self._has_ended:
             self.protocol.data_received(data)
 
+    def _eof_now(self) -> None:
+        if not self._has_ended:
+            self.protocol.eof_received()
+
     def _end(self, error: Exception | None) -> None:
         if not self._has_ended:
             self._has_ended = True
@@ -221,11 +237,27 @@ class FaultyNetwork(RealNetwork):
         link = self._links.get((host, port))
         if link is None:
             return await super().connect(factory, host, port, tls=tls)
-        await link.outgoing.until_uncut()
-        round_trips = 2 if tls else 1  # the handshakes of TCP and of TLS 1.3
-        await asyncio.sleep(round_trips * sum(wire.quality.delay_s for wire in link))
+        await self.until_dialled(host, port, has_tls=tls is not None)
         _, connection = await super().connect(lambda: _Connection(factory(), link), host, port, tls=tls)
         return cast(asyncio.Transport, connection), cast(_Connection, connection).protocol
+
+    def connector(self, connections: int, idle_s: float) -> BaseConnector:
+        from kcore.env.faulty_connector import FaultyConnector  # noqa: PLC0415 — a store member does without aiohttp
+
+        return FaultyConnector(self, **pool_options(connections, idle_s))
+
+    async def until_dialled(self, host: str, port: int, *, has_tls: bool) -> None:
+        """Wait for as long as the faults of an address's link delay a new connection."""
+        link = self._links.get((host, port))
+        if link is not None:
+            await link.outgoing.until_uncut()
+            round_trips = 2 if has_tls else 1  # the handshakes of TCP and of TLS 1.3
+            await asyncio.sleep(round_trips * sum(wire.quality.delay_s for wire in link))
+
+    def over_link(self, protocol: asyncio.Protocol, host: str, port: int) -> asyncio.Protocol:
+        """What must take the place of a protocol at its transport, so that its bytes go over the address's link."""
+        link = self._links.get((host, port))
+        return protocol if link is None else _Connection(protocol, link)
 
 
 class SlowFile(RealAppendFile):

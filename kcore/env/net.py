@@ -178,6 +178,14 @@ class RealNetwork:
     def connector(self, connections: int, idle_s: float) -> BaseConnector:
         from aiohttp import TCPConnector  # noqa: PLC0415 — slow to import, and most commands of kctl do without
 
-        return TCPConnector(
-            limit=connections, force_close=not idle_s, keepalive_timeout=idle_s or None, socket_factory=_client_socket
-        )
+        return TCPConnector(**pool_options(connections, idle_s))
+
+
+def pool_options(connections: int, idle_s: float) -> dict[str, Any]:
+    """The arguments of aiohttp's `TCPConnector`."""
+    return {
+        'limit': connections,
+        'force_close': not idle_s,
+        'keepalive_timeout': idle_s or None,
+        'socket_factory': _client_socket,
+    }

@@ -6,11 +6,13 @@ would keep the bytes that a server sends directly after it. The errors are those
 
 import asyncio
 import ssl
+from collections.abc import Callable
 
 import aiohttp
 from yarl import URL
 
 from kcore.env import Clock
+from kcore.env.faulty_connector import FaultyConnector
 from kcore.network.http import CONNECT_TIMEOUT_S, verified_as_go
 from kcore.network.route import ServerRoute, parse_url
 
@@ -20,7 +22,13 @@ class Dialled(asyncio.Protocol):
 
     transport: asyncio.Transport
 
-    def __init__(self, below: aiohttp.connector.Connection, plain: asyncio.Transport) -> None:
+    def __init__(
+        self,
+        below: aiohttp.connector.Connection,
+        plain: asyncio.Transport,
+        over_link: Callable[[asyncio.Protocol], asyncio.Protocol],
+    ) -> None:
+        self._over_link = over_link
         self._below = below
         self._plain = plain
         self._pooled: asyncio.BaseProtocol | None = plain.get_protocol()
@@ -40,9 +48,9 @@ class Dialled(asyncio.Protocol):
 
     def hand_over(self, receiver: asyncio.Protocol) -> None:
         """Let this protocol receive all bytes since the handshake."""
-        self._receiver = receiver
-        receiver.connection_made(self.transport)
-        receiver.data_received(self._early)
+        self._receiver = self._over_link(receiver)
+        self._receiver.connection_made(self.transport)
+        self._receiver.data_received(self._early)
 
     def data_received(self, data: bytes) -> None:
         if self._receiver is None:
@@ -74,6 +82,8 @@ class Dialer:
         url = parse_url(server)
         host = url.raw_host or ''
         self._tcp = ServerRoute(session, clock, str(URL.build(scheme='http', host=host, port=url.port)), {})
+        self._pool = session.connector
+        self._address = host, url.port or 0
         self._clock = clock
         self._tls = tls
         self._server_name = (server_name or host).rstrip('.')
@@ -103,7 +113,7 @@ class Dialer:
             plain.abort()
             below.close()
             return None
-        dialled = Dialled(below, plain)
+        dialled = Dialled(below, plain, self._over_link)
         chosen = None
         try:
             chosen = await dialled.shake_hands(self._tls, self._server_name)
@@ -111,3 +121,8 @@ class Dialer:
             if chosen != 'h2':
                 dialled.abort()
         return dialled if chosen == 'h2' else None
+
+    def _over_link(self, protocol: asyncio.Protocol) -> asyncio.Protocol:
+        """Let a connection meet the faults of its network, if that has any."""
+        pool = self._pool
+        return pool.net.over_link(protocol, *self._address) if isinstance(pool, FaultyConnector) else protocol

@@ -19,6 +19,7 @@ import sys
 from collections.abc import Callable
 from typing import Any, cast
 
+from kcore.env.faulty import FaultyNetwork
 from kcore.env.net import Network, RealNetwork
 
 READ_BYTES = 256 * 1024
@@ -232,6 +233,9 @@ async def connect(
     net: Network, protocol: asyncio.Protocol, host: str, port: int, tls: ssl.SSLContext | None
 ) -> asyncio.Transport:
     """Connect a protocol to a server. `InputEnding` then also sees what happens below TLS. Raises OSError."""
+    if isinstance(net, FaultyNetwork):  # a relay needs the loop's own transport, so only the opening meets the faults
+        await net.until_dialled(host, port, has_tls=tls is not None)
+        net = RealNetwork()
     if tls is None or type(net) is not RealNetwork:  # the others simulate TLS, or leave it to another process
         return (await net.connect(lambda: protocol, host, port, tls=tls))[0]
     tcp, _ = await net.connect(asyncio.Protocol, host, port)

@@ -17,12 +17,16 @@ class End(asyncio.Protocol):
     def __init__(self):
         self.pieces = []
         self.is_lost = False
+        self.has_eof = False
 
     def connection_made(self, transport):
         self.transport = transport
 
     def data_received(self, data):
         self.pieces.append(data)
+
+    def eof_received(self):
+        self.has_eof = True
 
     def connection_lost(self, exc):
         self.is_lost = True
@@ -116,6 +120,25 @@ def test_a_delay_applies_to_all_messages_at_once_and_to_the_end(on_a_link):
         await asyncio.sleep(0.2)
         assert near.got == b'12'
         assert near.is_lost
+
+
+@pytest.mark.parametrize('quality', [SOUND, CUT], ids=['sound', 'cut'])
+def test_the_end_of_the_input_comes_behind_its_bytes(on_a_link, quality):
+    @on_a_link
+    async def _(link, connect):
+        near, far = await connect()
+        link.incoming.set(quality)
+        near.transport.writelines([b'1', b'2'])
+        await asyncio.sleep(1)
+        far.transport.write(far.got)
+        await asyncio.sleep(1)
+        near.transport.eof_received()  # as a real transport does before `connection_lost`; a simulated one does not
+        far.transport.close()
+        await asyncio.sleep(1)
+        assert near.has_eof == near.transport.is_closing() == (quality == SOUND)
+        link.incoming.set(SOUND)
+        await asyncio.sleep(1)
+        assert (near.got, near.has_eof) == (b'12', True)
 
 
 def test_connections_share_a_bandwidth_and_get_their_bytes_steadily(on_a_link):
