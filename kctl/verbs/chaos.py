@@ -6,7 +6,7 @@ import asyncio
 import shutil
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, get_args
 
 import click
 
@@ -18,7 +18,7 @@ from kctl.verbs import chaos_runs
 from kctl.verbs.lib import flags, forwarding
 from kctl.verbs.lib.clusters import DATA_DIR, NEW_FILE, NOT_EMPTY, OUTER_DATA_DIR, loaded, one_line_errors
 from kctl.verbs.lib.suggestions import SuggestingGroup
-from kubeling.cluster.directory.faults import Direction, Fault, parse_rate
+from kubeling.cluster.directory.faults import Direction, Fault, Kind, parse_rate
 from kubeling.cluster.errors import ClusterError
 from kubeling.text import durations
 
@@ -61,7 +61,12 @@ FAULT_OPTIONS: Callable[[Any], Any] = flags.together(
     DATA_DIR,
 )
 LINK_OPTIONS: Callable[[Any], Any] = flags.together(
-    click.option('--peer', type=NOT_EMPTY, metavar='MEMBER', help='Only the link to this member.'),
+    click.option(
+        '--peer',
+        type=NOT_EMPTY,
+        metavar='WHO',
+        help='The link to this component, or `clients` for those to its clients.',
+    ),
     click.option(
         '--direction',
         type=click.Choice(['both', 'in', 'out']),
@@ -75,7 +80,8 @@ LINK_OPTIONS: Callable[[Any], Any] = flags.together(
 def command() -> None:
     """Inject partitions, slow disks, hangs and crashes.
 
-    WHO is a component of `kctl cluster status`, or store-leader, manager-leader or scheduler-leader.
+    WHO is a component of `kctl cluster status`, or one of the roles store-leader, store-follower, manager-leader and
+    scheduler-leader. `kill` and `freeze` also take a terminal, such as server-2.
     No fault damages data, and a restart of the cluster heals all. See `kctl help breaking-a-cluster`.
     """
 
@@ -99,7 +105,10 @@ def _inject(fault: Fault, seconds: float | None, data_dir: Path) -> None:
 @FAULT_OPTIONS
 @one_line_errors
 def cut(who: str, *, peer: str | None, direction: Direction, seconds: float | None, data_dir: Path) -> None:
-    """Partition a store member from its peers. Its clients still reach it."""
+    """Partition a component. Its connections stay open and silent.
+
+    A store member loses the other members, an API server the store, and a node or a manager the API servers.
+    """
     _inject(Fault('cut', who, peer or '', direction), seconds, data_dir)
 
 
@@ -123,7 +132,7 @@ def slow(
     seconds: float | None,
     data_dir: Path,
 ) -> None:
-    """Slow down a store member's disk, or the links to its peers."""
+    """Slow down a store member's disk, or the links that `cut` would cut."""
     fault = Fault('slow', who, peer or '', direction, sync or 0.0, delay or 0.0, bandwidth or 0.0)
     if not (sync or fault.is_of_links):
         raise click.UsageError('say what is slow, with --sync, --delay or --bandwidth.')
@@ -136,7 +145,7 @@ def slow(
 @FAULT_OPTIONS
 @one_line_errors
 def freeze(who: str, seconds: float | None, data_dir: Path) -> None:
-    """Make a component hang. Its connections stay open."""
+    """Make a component hang, or all those of a terminal. Its connections stay open."""
     _inject(Fault('freeze', who), seconds, data_dir)
 
 
@@ -144,19 +153,22 @@ def freeze(who: str, seconds: float | None, data_dir: Path) -> None:
 @FAULT_OPTIONS
 @one_line_errors
 def kill(who: str, seconds: float | None, data_dir: Path) -> None:
-    """Kill a component, and keep it down."""
+    """Kill a component, or a terminal's components and pods, and keep them down."""
     _inject(Fault('kill', who), seconds, data_dir)
 
 
 @command.command()
+@click.argument('who', type=NOT_EMPTY, required=False)
+@click.option('--fault', 'kind', type=click.Choice(get_args(Kind)), help='Only the faults of this kind.')
 @DATA_DIR
 @one_line_errors
-def heal(data_dir: Path) -> None:
-    """End all faults."""
+def heal(who: str | None, kind: Kind | None, data_dir: Path) -> None:
+    """End all faults, or those of WHO."""
     injector = _injector(data_dir)
-    faults = injector.files.in_force()
+    faults = asyncio.run(injector.select(who, kind))
     asyncio.run(injector.heal(faults))
-    print('\n'.join(f'healed: {injected.fault}' for injected in faults) or 'no fault was in force')
+    nothing = 'no such fault was in force' if who or kind else 'no fault was in force'
+    print('\n'.join(f'healed: {injected.fault}' for injected in faults) or nothing)
 
 
 @command.command(context_settings={'allow_interspersed_args': False})

@@ -269,8 +269,9 @@ def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
 
 @command.command()
 @SHOWN_DATA_DIR
+@click.option('-o', '--output', type=click.Choice(['json']), help='Only the components, the roles and the faults.')
 @one_line_errors
-def status(data_dir: Path) -> None:
+def status(data_dir: Path, output: str | None) -> None:
     """Show the cluster's components, leaders and addresses, and which parts are down, hung, slow or partitioned.
 
     It exits with 1 if the installation from which the cluster runs has gone or changed.
@@ -278,7 +279,10 @@ def status(data_dir: Path) -> None:
     from kubeling.cluster.directory import installations  # noqa: PLC0415
 
     env = Env.real()
-    operations_in(data_dir).show_status()
+    if output:
+        print(json.dumps(operations_in(data_dir).snapshot(), indent=2))
+    else:
+        operations_in(data_dir).show_status()
     installations.require_unchanged(loaded(data_dir, env), env)
 
 
@@ -298,8 +302,9 @@ def rotate(data_dir: Path, *, authorities: bool, forget_old: bool) -> None:
 @click.option('--signal', 'name', default='KILL', show_default=True, help='KILL, TERM, STOP, CONT …')
 @one_line_errors
 def kill(who: str, data_dir: Path, name: str) -> None:
-    """Send a signal to a component: store-2, a node's name …, or to store-leader, manager-leader, scheduler-leader.
+    """Send a signal to a component: store-2, a node's name …, or to the one that has a role.
 
+    The roles are store-leader, store-follower, manager-leader and scheduler-leader.
     With --single-process, the name is `components`.
     """
     print(operations_in(data_dir).kill(who, name))

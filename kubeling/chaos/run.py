@@ -64,7 +64,8 @@ class ChaosRun:
         self._signalled = asyncio.Event()
         self._circumstances = 'before the first fault'
         self._began = 0.0
-        self._longest_pause_s = 0.0
+        self._longest_pause = (0.0, '')
+        """Its seconds, and the title of its fault."""
         self._violations = Counter({'long pauses': 0, 'did not converge': 0})
         self._problems: list[str] = []
         self.signal = 0
@@ -223,7 +224,7 @@ class ChaosRun:
             pauses[f'the watch at {name}'] = longest_gap(churn.watched_at, strike.began, _now())
         worst = max(pauses, key=pauses.__getitem__)
         pause_s = pauses[worst]
-        self._longest_pause_s = max(self._longest_pause_s, pause_s)
+        self._longest_pause = max(self._longest_pause, (pause_s, title))
         times = (strike.began - self._began, strike.ended - strike.began, pause_s, scaled_s)
         _print_row(['-' if seconds is None else f'{seconds:.1f}s' for seconds in times], title)
         if pause_s > self._options.max_pause_s:
@@ -241,7 +242,8 @@ class ChaosRun:
             self._problems.append(f'the writes could not be read back{_last_error(work.churns)}')
         done = {'acknowledged': sum(len(churn.acknowledged_at) for churn in work.churns.values())}
         struck = Counter(strike.kind for strike in self._timeline.strikes)
-        notes = {'longest pause': f'{self._longest_pause_s:.2f} s'}
+        pause_s, title = self._longest_pause
+        notes = {'longest pause': f'{pause_s:.2f} s during "{title}"'} if title else {}
         return Report(done, {**figures, **self._violations}, struck, notes, self._problems, self._timeline)
 
 

@@ -10,7 +10,7 @@ Where to look, if the names of the folders do not tell:
   `kctl/terminal.py`.
 - How does a terminal know what is wrong? `reports/checks.py` → `reports/health.py` → `reports/narration.py`.
 - How does a fault of `kctl chaos` reach a process? `kubeling/chaos/injector.py` → `directory/faults.py` →
-  `supervisor/member_faults.py` → `kcore/env/faulty.py`.
+  `supervisor/member_faults.py` → `kcore/env/faulty.py`; which links it hits: `directory/fault_links.py`.
 - Why do a script's servers end with it? `tests/lab/guard.py`.
 - What ends a running cluster, and how is it found? `lifecycle/launch.py`, `directory/claims.py`,
   `directory/supervisors.py`.

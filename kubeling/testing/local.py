@@ -5,12 +5,14 @@ ports, lies in a temporary directory and ends with the process that started it, 
 """
 
 import contextlib
+import json
 import os
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from kcore.env import RealDisk
 from kcore.features.gates import DEFAULT
@@ -38,7 +40,7 @@ _USUAL: Mapping[str, object] = {
 
 @dataclass(frozen=True, slots=True)
 class LocalCluster:
-    """A running cluster."""
+    """A running cluster. `LocalCluster(Path('.kubeling'))` drives one of `kctl cluster up`, or of three terminals."""
 
     data: Path
 
@@ -61,8 +63,13 @@ class LocalCluster:
         limit_s = seconds(within)
         self._run(('caught-up', f'--timeout={limit_s:f}s'), None, limit_s + COMMAND_TIMEOUT_S)
 
+    def status(self) -> dict[str, Any]:
+        """The components, the roles and the faults, as `kctl cluster status -o json` has them. Raises CommandFailed."""
+        found: dict[str, Any] = json.loads(self.kctl('cluster', 'status', '--output=json', f'--data-dir={self.data}'))
+        return found
+
     def cut(self, who: str, *, peer: str = '', direction: str = 'both', duration: Duration | None = None) -> str:
-        """Cut a store member off from its peers, as `kctl chaos cut` does. It needs `stores=3`.
+        """Cut a component off, as `kctl chaos cut` does. `peer` is another component, or `clients`.
 
         Like the other faults, it returns the name of its victim once it holds, and lasts for `duration` or until
         `heal`. Raises CommandFailed.
@@ -80,25 +87,27 @@ class LocalCluster:
         direction: str = 'both',
         duration: Duration | None = None,
     ) -> str:
-        """Slow down a store member's disk or links, as `kctl chaos slow` does."""
+        """Slow down a store member's disk or a component's links, as `kctl chaos slow` does."""
         times = {'sync': _flag_of(sync), 'delay': _flag_of(delay)}
         return self._inject('slow', who, duration, **times, bandwidth=bandwidth, peer=peer, direction=direction)
 
     def freeze(self, who: str, *, duration: Duration | None = None) -> str:
-        """Make a component hang, as `kctl chaos freeze` does."""
+        """Make a component or a terminal hang, as `kctl chaos freeze` does."""
         return self._inject('freeze', who, duration)
 
     def kill(self, who: str, *, duration: Duration | None = None) -> str:
-        """Kill a component and keep it down, as `kctl chaos kill` does."""
+        """Kill a component or a terminal and keep it down, as `kctl chaos kill` does."""
         return self._inject('kill', who, duration)
 
-    def heal(self) -> None:
-        """End all faults. Raises CommandFailed."""
-        self.kctl('chaos', 'heal', f'--data-dir={self.data}')
+    def heal(self, who: str | None = None, *, fault: str | None = None) -> None:
+        """End all faults, or those of `who`, or those of one kind such as `cut`. Raises CommandFailed."""
+        kind = () if fault is None else (f'--fault={fault}',)
+        victim = () if who is None else ('--', who)
+        self.kctl('chaos', 'heal', f'--data-dir={self.data}', *kind, *victim)
 
     def _inject(self, verb: str, who: str, duration: Duration | None, **options: str) -> str:
         options |= {'for': _flag_of(duration), 'data-dir': str(self.data)}
-        said = self.kctl('chaos', verb, who, *(f'--{name}={value}' for name, value in options.items() if value))
+        said = self.kctl('chaos', verb, *(f'--{name}={value}' for name, value in options.items() if value), '--', who)
         return said.split()[0]
 
     def _run(self, args: Sequence[str], stdin: str | None, limit_s: float) -> str:

@@ -18,10 +18,15 @@ import orjson
 from kcore.env import Env
 from kcore.meta.times import format_duration
 from kubeling.cluster.directory.processes import identified
+from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import Layout
 
 WAKE_MEMBER = signal.SIGWINCH
-"""The signal at which a store member reads the faults. A member that still starts ignores it."""
+"""The signal at which a component reads the faults. One that still starts ignores it."""
+CLIENTS = 'clients'
+"""The peer that stands for all clients of the victim."""
+_USUAL_PEERS = {'api': 'the store'} | dict.fromkeys(('manager', 'node', 'simulator'), 'the API servers')
+"""Whom a fault without a peer separates its victim from, by the victim's role."""
 POLL_S = 0.1
 """The interval at which the faults are read while there are any."""
 RATE_UNITS = {'gbit': 1e9, 'mbit': 1e6, 'kbit': 1e3}
@@ -32,12 +37,12 @@ Direction = Literal['both', 'in', 'out']
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """What is wrong with one component."""
+    """What is wrong with one component, or with all those of a terminal."""
 
     kind: Kind
     victim: str
     peer: str = ''
-    """The other end of the only link that is hit; empty for all links of the victim."""
+    """The other end of the only link that is hit, or CLIENTS. `fault_links` says which links an empty one means."""
     direction: Direction = 'both'
     sync_s: float = 0.0
     delay_s: float = 0.0
@@ -54,7 +59,8 @@ class Fault:
         return receiver == self.victim and self.direction != 'out' and self.peer in ('', sender)
 
     def __str__(self) -> str:
-        peers = self.peer or 'its peers'
+        usual = _USUAL_PEERS.get(self.victim.rpartition('-')[0], 'its peers')
+        peers = {'': usual, CLIENTS: 'its clients'}.get(self.peer, self.peer)
         match self.kind:
             case 'freeze':
                 return f'{self.victim} is frozen'
@@ -94,7 +100,7 @@ class InjectedFault:
 
 
 class FaultFiles:
-    """The files of a cluster's faults, and those in which store members confirm them."""
+    """The files of a cluster's faults, and those in which processes confirm them."""
 
     def __init__(self, layout: Layout, env: Env) -> None:
         self.folder = layout.data / 'run' / 'faults'
@@ -128,11 +134,11 @@ class FaultFiles:
             for one in self.in_force()
         ]
 
-    def confirm(self, member: str, applied: Iterable[InjectedFault]) -> None:
-        self._env.disk.replace(self.folder / member, _receipt(applied), sync=False)
+    def confirm(self, name: str, applied: Iterable[InjectedFault]) -> None:
+        self._env.disk.replace(self.folder / name, _receipt(applied), sync=False)
 
-    def has_confirmed(self, member: str, faults: Iterable[InjectedFault]) -> bool:
-        path = self.folder / member
+    def has_confirmed(self, name: str, faults: Iterable[InjectedFault]) -> bool:
+        path = self.folder / name
         return self._env.disk.exists(path) and self._env.disk.read(path) == _receipt(faults)
 
     def _path(self, injected: InjectedFault) -> Path:
@@ -152,8 +158,26 @@ def _format_rate(bits_per_s: float) -> str:
     return f'{bits_per_s / RATE_UNITS[unit]:g}{unit}'
 
 
-def victims(faults: Iterable[InjectedFault], kind: Kind) -> set[str]:
-    return {one.fault.victim for one in faults if one.fault.kind == kind}
+def victims(faults: Iterable[InjectedFault], kind: Kind, layout: Layout) -> set[str]:
+    """The components that have a fault of this kind."""
+    return components_in((one.fault.victim for one in faults if one.fault.kind == kind), layout)
+
+
+def terminals(layout: Layout) -> dict[str, set[str]]:
+    """The components that run in each terminal, by the name of its supervisor."""
+    found: dict[str, set[str]] = {}
+    for component in all_components(layout) if layout.in_terminals else ():
+        found.setdefault(terminal_of(component.number), set()).add(component.name)
+    return found
+
+
+def terminal_of(number: int) -> str:
+    return f'server-{number}'
+
+
+def components_in(names: Iterable[str], layout: Layout) -> set[str]:
+    """These names, with each terminal replaced by its components."""
+    return {component for name in names for component in terminals(layout).get(name, (name,))}
 
 
 def _receipt(faults: Iterable[InjectedFault]) -> bytes:

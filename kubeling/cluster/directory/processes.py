@@ -8,7 +8,7 @@ import select
 import sys
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import orjson
 import psutil
@@ -52,6 +52,15 @@ def _names_of(folder: Path) -> list[str]:
 def running_process(layout: Layout, component: str, env: Env) -> psutil.Process | None:
     """The live process of a component."""
     return process_of_pid_file(layout.pid_file(component), env)
+
+
+def state_of(layout: Layout, component: str, env: Env) -> Literal['running', 'frozen', 'down']:
+    """The state of a component's process."""
+    process = running_process(layout, component, env)
+    with contextlib.suppress(psutil.NoSuchProcess):
+        if process:
+            return 'frozen' if process.status() == psutil.STATUS_STOPPED else 'running'
+    return 'down'
 
 
 def process_of_pid_file(pid_file: Path, env: Env) -> psutil.Process | None:

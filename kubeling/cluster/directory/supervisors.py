@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+import orjson
 import psutil
 
 from kcore import installation
@@ -29,6 +30,8 @@ from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import override
 
 SUPERVISOR = 'supervisor'
+FAULTS_VERSION = 2
+"""The version of `run/faults` that a supervisor and its components follow. 1 has only the store's own links."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +72,9 @@ def post(layout: Layout, name: str, env: Env) -> Iterator[None]:
     if sys.platform != 'linux':
         known.add(layout.data, env)
     path = layout.pid_file(name)
-    env.disk.replace(path, pid_file_content(os.getpid(), path, installation=installation.record()))
+    env.disk.replace(
+        path, pid_file_content(os.getpid(), path, installation=installation.record(), faults=FAULTS_VERSION)
+    )
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         yield
@@ -77,6 +82,11 @@ def post(layout: Layout, name: str, env: Env) -> Iterator[None]:
         if running_process(layout, name, env) == psutil.Process():
             env.disk.remove(path)
         os.close(fd)
+
+
+def faults_version(layout: Layout, name: str, env: Env) -> int:
+    """The FAULTS_VERSION of the release that runs a supervisor. Raises FileNotFoundError if that has ended."""
+    return int(orjson.loads(env.disk.read(layout.pid_file(name))).get('faults', 1))
 
 
 def announce_stop(layout: Layout, env: Env) -> None:

@@ -6,7 +6,7 @@
 
 import asyncio
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Any, Protocol
 
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
@@ -15,7 +15,7 @@ from kubeling.cluster.directory import hints, supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import kubernetes_upgrade, repair, rotation
 from kubeling.cluster.plan import ClusterPlan
-from kubeling.cluster.reports import status
+from kubeling.cluster.reports import snapshot, status
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings.layout import Layout
 
@@ -24,6 +24,9 @@ class ClusterOperations(Protocol):
     """The commands that depend on the kind of data directory. Each raises ClusterError if it cannot be done there."""
 
     def show_status(self) -> None: ...
+
+    def snapshot(self) -> dict[str, Any]:
+        """The status for programs."""
 
     def kill(self, who: str, signal: str) -> str:
         """Send a signal to a component or a leader. Returns a sentence for the user."""
@@ -46,6 +49,9 @@ class LocalOperations:
 
     def show_status(self) -> None:
         asyncio.run(status.show(self.layout, self.env))
+
+    def snapshot(self) -> dict[str, Any]:
+        return asyncio.run(snapshot.snapshot(self.layout, self.env))
 
     def kill(self, who: str, signal: str) -> str:
         return asyncio.run(status.kill_component(self.layout, who, signal, self.env))

@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import dataclass
+from typing import Any
 
 from kcore.columns import aligned
 from kcore.env import Env
@@ -13,7 +14,7 @@ from kubeling.cluster.lifecycle.repair import CATCH_UP_TIMEOUT_S, restart
 from kubeling.cluster.machines import members, narrator, overview, report, rotation, upgrade
 from kubeling.cluster.machines.plan import api_client, plan_of, require_server
 from kubeling.cluster.machines.roster import change
-from kubeling.cluster.reports import status
+from kubeling.cluster.reports import roles, status
 from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import MachineLayout
 
@@ -25,6 +26,9 @@ class MachineOperations:
 
     def show_status(self) -> None:
         asyncio.run(_show(self.layout, self.env))
+
+    def snapshot(self) -> dict[str, Any]:
+        raise ClusterError('a machine of several has no status as JSON; run `kctl machines -o json` on a server.')
 
     def kill(self, who: str, signal: str) -> str:
         return asyncio.run(_kill(self.layout, who, signal, self.env))
@@ -91,7 +95,7 @@ async def _kill(layout: MachineLayout, who: str, signal: str, env: Env) -> str:
 
 
 async def _target(layout: MachineLayout, who: str, env: Env) -> tuple[str, str]:
-    if who != 'store-leader' and who not in status.LEASE_OF:
+    if who != 'store-leader' and who not in roles.LEASE_OF:
         machine, _, component = who.rpartition('/')
         return machine or layout.machine, component
     require_server(layout)
@@ -99,7 +103,7 @@ async def _target(layout: MachineLayout, who: str, env: Env) -> tuple[str, str]:
         leader = (await overview.servers(layout, env)).leader
         component = 'store-1'
     else:
-        leader = await status.lease_holder(layout, status.LEASE_OF[who], env)
+        leader = await roles.lease_holder(layout, roles.LEASE_OF[who], env)
         component = 'manager-1'
     if leader is None:
         raise ClusterError(f'there is no {who} at the moment.')

@@ -26,7 +26,7 @@ from kubeling.cluster.machines.probe import Contact, is_stranger, probe
 from kubeling.cluster.machines.roster import Roster, newest, survey
 from kubeling.cluster.machines.versions import Release
 from kubeling.cluster.plan import ClusterPlan
-from kubeling.cluster.reports.status import LEASE_OF, lease_holder
+from kubeling.cluster.reports.roles import LEASE_OF, lease_holder
 from kubeling.cluster.settings.layout import MachineLayout
 
 POLL_S = 0.25

@@ -20,7 +20,7 @@ from kubeling.cluster.pki.credentials import CONTEXT_ALIAS
 from kubeling.cluster.reports.checks import check_of
 from kubeling.cluster.reports.health import Part
 from kubeling.cluster.reports.narration import ClusterStory, HealthStory, Say
-from kubeling.cluster.reports.status import LEASE_NAMESPACE, LEASE_OF
+from kubeling.cluster.reports.roles import LEASE_NAMESPACE, LEASE_OF
 from kubeling.cluster.settings.layout import Layout
 
 CHECK_S = 3.0

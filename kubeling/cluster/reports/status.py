@@ -1,11 +1,8 @@
-"""`kctl cluster status` and `kill`: who runs, who leads, and a signal for any of them.
-
-Leaders are read from the store's members (Raft) and from the Leases in kube-system (controller manager, scheduler).
-"""
+"""`kctl cluster status` and `kill`: who runs, who leads, and a signal for any of them."""
 
 import asyncio
 import signal
-from collections.abc import Awaitable, Sequence
+from collections.abc import Sequence
 
 import psutil
 
@@ -15,11 +12,9 @@ from kclient.kubeconfig import load
 from kcore.columns import aligned
 from kcore.contracts.simulation import REAL_NODES, node_name, nodes_of
 from kcore.env import Env, aiohttp_internals
-from kcore.meta.gvk import LEASES, NODES
+from kcore.meta.gvk import NODES
 from kcore.meta.times import human_duration
-from kstore.client import StoreClient
 from kstore.datadir import damage_note
-from kstore.errors import StoreError
 from kubeling.cluster import release
 from kubeling.cluster.directory import hints, supervisors
 from kubeling.cluster.directory.backup_journal import Journal
@@ -32,45 +27,12 @@ from kubeling.cluster.reports import admission, space
 from kubeling.cluster.reports.capabilities import tables
 from kubeling.cluster.reports.checks import check_all, local_parts
 from kubeling.cluster.reports.health import Part
-from kubeling.cluster.reports.narration import holder_of
+from kubeling.cluster.reports.roles import ASK_TIMEOUT_S, ROLES, STORE_LEADER, holder, holders, require_own_store
 from kubeling.cluster.settings.components import SHARED_PROCESS, Component, all_components, name_of, title_of
 from kubeling.cluster.settings.layout import Layout, host_and_port
 from kubeling.gaps import GapReport
 
 COLUMNS = ('NAME', 'STATE', 'PID', 'AGE', 'RSS', 'ADDRESS')
-ASK_TIMEOUT_S = 3.0
-LEASE_NAMESPACE = 'kube-system'
-LEASE_OF = {'manager-leader': 'kube-controller-manager', 'scheduler-leader': 'kube-scheduler'}
-
-
-async def store_leader(layout: Layout, env: Env) -> str | None:
-    """The name of the store's leader, such as `store-2`; None when no member knows of one."""
-    tls = ClusterPlan(layout, env).store_identity().client
-    for n in range(1, layout.settings.stores + 1):
-        try:
-            async with (
-                asyncio.timeout(ASK_TIMEOUT_S),
-                StoreClient([layout.address('store', n)], env, tls=tls, deadline_s=ASK_TIMEOUT_S) as client,
-            ):
-                leader = (await client.status())['leader']
-        except StoreError, TimeoutError, OSError:
-            continue
-        for number in range(1, layout.settings.stores + 1):
-            if leader == layout.member(number):
-                return name_of('store', number)
-    return None
-
-
-async def lease_holder(layout: Layout, lease: str, env: Env) -> str | None:
-    """The component that holds a leader election Lease; None when it is free or the API server is down."""
-    try:
-        async with (
-            asyncio.timeout(ASK_TIMEOUT_S),
-            Client(load(layout.kubeconfig, env), env, user_agent='kctl') as client,
-        ):
-            return holder_of(await client.get(LEASES, lease, LEASE_NAMESPACE)) or None
-    except ClientError, TimeoutError:
-        return None
 
 
 async def capabilities(layout: Layout, env: Env) -> list[str]:
@@ -87,14 +49,10 @@ async def capabilities(layout: Layout, env: Env) -> list[str]:
 
 async def show(layout: Layout, env: Env) -> None:
     """Print one row a component, and what containers get."""
-    asked: list[Awaitable[str | None]] = [
-        store_leader(layout, env),
-        *(lease_holder(layout, lease, env) for lease in LEASE_OF.values()),
-    ]
-    store, manager, scheduler = await asyncio.gather(*asked)
-    roles: dict[str | None, list[str]] = {store: ['leader']}
-    for holder, what in ((manager, 'leads controllers'), (scheduler, 'leads scheduler')):
-        roles.setdefault(holder, []).append(what)
+    held_by = await holders(layout, env)
+    roles: dict[str | None, list[str]] = {held_by[STORE_LEADER]: ['leader']}
+    for role, what in (('manager-leader', 'leads controllers'), ('scheduler-leader', 'leads scheduler')):
+        roles.setdefault(held_by[role], []).append(what)
     for n in range(1, layout.simulators + 1):
         numbers = nodes_of(n, layout.settings.simulated_nodes)
         roles[name_of('simulator', n)] = [f'{node_name(numbers[0])} to {node_name(numbers[-1])}']
@@ -202,28 +160,21 @@ async def kill_component(layout: Layout, who: str, name: str, env: Env) -> str:
         return _kill_shared(layout, who, number, env)
     target, process = await component_named(layout, who, env)
     process.send_signal(number)
-    title = target if who.endswith('-leader') else who
+    title = target if who in ROLES else who
     return f'{title} (process {process.pid}) got {number.name}'
 
 
 async def component_named(layout: Layout, who: str, env: Env) -> tuple[str, psutil.Process]:
     """The name and the process of a component, or of the present holder of a role. Raises ClusterError."""
-    target: str | None = who
-    if who.startswith('store-') and layout.settings.storage:
-        raise ClusterError('this cluster uses an external store; manage its members with its own tools.')
-    if who == 'store-leader':
-        target = await store_leader(layout, env)
-    elif who in LEASE_OF and layout.settings.is_upstream:
-        target = f'{LEASE_OF[who]}-1'  # there is no election, and the Lease would have the program's name
-    elif who in LEASE_OF:
-        target = await lease_holder(layout, LEASE_OF[who], env)
+    require_own_store(layout, who)
+    target = await holder(layout, who, env) if who in ROLES else who
     if target is None:
         raise ClusterError(f'no component is {who} at the moment.')
     by_title = {title_of(c, layout): c.name for c in all_components(layout)}
     process = running_process(layout, by_title.get(target, target), env)
     if process is None:
         names = ', '.join(by_title)
-        raise ClusterError(f'{target} does not run; there are {names}, store-leader, {", ".join(LEASE_OF)}.')
+        raise ClusterError(f'{target} does not run; there are {names}, {", ".join(ROLES)}.')
     return by_title.get(target, target), process
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from kcore import own_code, process
 from knode.node.linux.host import close_all_but
+from kubeling.cluster.directory.fault_links import DIALS
 from kubeling.cluster.directory.logs import STDERR, LogFile
 from kubeling.cluster.directory.processes import call_oneself
 from kubeling.cluster.forks import die_with_parent
@@ -77,10 +78,10 @@ def become(component: Component, warm: PreloadedComponents, layout: Layout, read
 
     try:
         run, config = warm.entry(component)
-        if component.role == 'store' and not layout.has_peers:
+        if component.role in DIALS and not layout.has_peers:
             from kubeling.cluster.supervisor.member_faults import with_faults  # noqa: PLC0415 — see `PreloadedComponents.load`
 
-            run = with_faults(run, component.name, layout)
+            run = with_faults(run, component, layout)
         return process.main(component.name, run, config, ready=say)
     except SystemExit as e:
         return e.code if isinstance(e.code, int) else 1

@@ -97,16 +97,19 @@ class Supervisor:
                 self._selector.register(tie, selectors.EVENT_READ, partial(self._untie, tie))
             watch_removals(str(self.layout.data))
             self._start_all()
-            self._faults.apply(self._pids())  # the start has swallowed the signal of a fault that began meanwhile
+            self._follow_faults()  # the start has swallowed the signal of a fault that began meanwhile
             while not self._stopping:
                 self._wait(api_pause.POLL_S if self._paused else self._pause())
                 self._follow_pause()
-                self._faults.apply(self._pids())
+                self._follow_faults()
                 self._restart_due()
                 self._end_for(self.upkeep.look())
             announce_stop(self.layout, self.env)
             self._faults.heal(self._pids())
             self._stop_all()
+
+    def _follow_faults(self) -> None:
+        self._faults.apply(self._pids())
 
     def _pids(self) -> dict[str, int]:
         return {name: child.pid for name, child in self._children.items() if child.pid}

@@ -9,7 +9,7 @@ import signal
 from collections.abc import Callable, Mapping
 
 from kcore.env import Env
-from kubeling.cluster.directory.faults import FaultFiles, InjectedFault, victims
+from kubeling.cluster.directory.faults import FaultFiles, InjectedFault, components_in, victims
 from kubeling.cluster.settings.layout import Layout
 
 
@@ -17,27 +17,28 @@ class ProcessFaults:
     """A supervisor's part. It reports all faults of the cluster, and freezes and kills its own children."""
 
     def __init__(self, layout: Layout, env: Env, report: Callable[[str, str, str], None]) -> None:
-        self._files = FaultFiles(layout, env)
+        self._layout = layout
+        self.files = FaultFiles(layout, env)
         self._report = report
         self._frozen: set[int] = set()
         self.in_force: list[InjectedFault] = []
         with contextlib.suppress(OSError):  # on a full disk the cluster still starts, and `kctl chaos` refuses
-            env.disk.mkdir(self._files.folder)
+            env.disk.mkdir(self.files.folder)
 
     def keeps_down(self, component: str) -> bool:
-        return component in victims(self.in_force, 'kill')
+        return component in victims(self.in_force, 'kill', self._layout)
 
     def apply(self, pids: Mapping[str, int]) -> None:
         """Read the faults, and apply them. pids: of the children that have not been reaped, by their names."""
         before = self.in_force
-        self.in_force = self._files.in_force()
+        self.in_force = self.files.in_force()
         for one in before:
             if one not in self.in_force:
                 self._report('healed', 'fault', str(one.fault))
         for one in self.in_force:
             if one not in before:
                 self._report('injected', 'fault', str(one.fault))
-        frozen = {pid for name, pid in pids.items() if name in victims(self.in_force, 'freeze')}
+        frozen = {pids[name] for name in victims(self.in_force, 'freeze', self._layout) if name in pids}
         for name, pid in pids.items():
             if self.keeps_down(name):
                 os.kill(pid, signal.SIGKILL)
@@ -50,6 +51,6 @@ class ProcessFaults:
     def heal(self, pids: Mapping[str, int]) -> None:
         """End the faults of these children, so that they can stop in order."""
         for one in self.in_force:
-            if one.fault.victim in pids:
-                self._files.remove(one)
+            if not components_in([one.fault.victim], self._layout).isdisjoint(pids):
+                self.files.remove(one)
         self.apply(pids)

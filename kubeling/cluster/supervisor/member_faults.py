@@ -1,6 +1,6 @@
-"""Applies the faults of `kctl chaos` in a store member, which slows and cuts its own `Env`.
+"""Applies the faults of `kctl chaos` in a component, which slows and cuts its own `Env`.
 
-The member is woken by a signal when a fault begins, and polls only while one is in force.
+The component is woken by a signal when a fault begins, and polls only while one is in force.
 """
 
 from __future__ import annotations
@@ -15,26 +15,28 @@ from typing import TYPE_CHECKING
 from kcore import process
 from kcore.env import Env
 from kcore.env.faulty import FaultyLink, FaultyNetwork, SlowDisk, Wire, WireQuality
+from kubeling.cluster.directory.fault_links import dialled_by, of_single_links
 from kubeling.cluster.directory.faults import POLL_S, WAKE_MEMBER, Fault, FaultFiles, InjectedFault
-from kubeling.cluster.settings.components import all_components
+from kubeling.cluster.settings.components import Component
 from kubeling.cluster.settings.layout import Layout
 
 if TYPE_CHECKING:
     from kcore.settings import Config
 
 
-class _MemberFaults:
-    """A store member's part: the faults of its disk, and of the connections that it dials."""
+class _ComponentFaults:
+    """A component's part: the faults of its disk, and of the connections that it dials."""
 
-    def __init__(self, name: str, layout: Layout, env: Env) -> None:
-        self._name = name
+    def __init__(self, component: Component, layout: Layout, env: Env) -> None:
+        self._name = component.name
+        self._layout = layout
         self._files = FaultFiles(layout, env)
-        peers = [c for c in all_components(layout) if c.role == 'store' and c.name != name]
+        peers = dialled_by(component, layout)
         self._links = {peer.name: FaultyLink(Wire(), Wire()) for peer in peers}
         self._applied: list[InjectedFault] | None = None
         self._timer: asyncio.TimerHandle | None = None
         self.disk = SlowDisk()
-        self.net = FaultyNetwork({layout.address('store', peer.number): self._links[peer.name] for peer in peers})
+        self.net = FaultyNetwork({layout.address(peer.role, peer.number): self._links[peer.name] for peer in peers})
 
     def look(self) -> None:
         in_force = self._files.in_force()
@@ -50,13 +52,14 @@ class _MemberFaults:
 
     def _apply(self, faults: Sequence[Fault]) -> None:
         self.disk.sync_delay_s = max((fault.sync_s for fault in faults if fault.victim == self._name), default=0.0)
+        of_links = of_single_links(faults, self._layout)
         for peer, link in self._links.items():
-            link.outgoing.set(quality_of(self._name, peer, faults))
-            link.incoming.set(quality_of(peer, self._name, faults))
+            link.outgoing.set(quality_of(self._name, peer, of_links))
+            link.incoming.set(quality_of(peer, self._name, of_links))
 
 
 def quality_of(sender: str, receiver: str, faults: Sequence[Fault]) -> WireQuality:
-    """The quality of the wire between two members. Where faults overlap, the worst counts."""
+    """The quality of the wire between two processes. Where faults overlap, the worst counts."""
     hits = [fault for fault in faults if fault.hits_wire(sender, receiver)]
     return WireQuality(
         is_cut=any(fault.kind == 'cut' for fault in hits),
@@ -65,13 +68,14 @@ def quality_of(sender: str, receiver: str, faults: Sequence[Fault]) -> WireQuali
     )
 
 
-def with_faults(run: process.Run[Config], name: str, layout: Layout) -> process.Run[Config]:
-    """Wrap a store member's main function, so that its `Env` follows the cluster's faults."""
+def with_faults(run: process.Run[Config], component: Component, layout: Layout) -> process.Run[Config]:
+    """Wrap a component's main function, so that its `Env` follows the cluster's faults."""
 
     async def run_with_faults(config: Config, env: Env, ready: process.Ready) -> None:
-        faults = _MemberFaults(name, layout, env)
+        faults = _ComponentFaults(component, layout, env)
         asyncio.get_running_loop().add_signal_handler(WAKE_MEMBER, faults.look)
         faults.look()
-        await run(config, replace(env, disk=faults.disk, net=faults.net), ready)
+        disk = faults.disk if component.role == 'store' else env.disk
+        await run(config, replace(env, disk=disk, net=faults.net), ready)
 
     return run_with_faults

@@ -14,6 +14,7 @@ from kcore.env import Env
 from kcore.escaping import for_terminal
 from kcore.tasks import until_signalled
 from kubeling.cluster.directory import hints, supervisors
+from kubeling.cluster.directory.faults import InjectedFault, terminal_of
 from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.directory.processes import running_process, wait_for_exit
 from kubeling.cluster.directory.stopping import STOP_GRACE_S
@@ -56,11 +57,27 @@ def report(env: Env, what: str, component: str, detail: str) -> None:
 class TerminalSupervisor(Supervisor):
     _narrator: int = 0
     """The id of the process that prints what happens in the cluster; 0 if none runs."""
+    _down_under: list[InjectedFault] | None = None
+    """The faults under which this terminal has last confirmed that nothing of it runs."""
 
     def _start_all(self) -> None:
         super()._start_all()
         narrate = partial(_narrate, self.layout, self.components, os.getpid())
         self._narrator = fork(NARRATOR, self.layout.data, fresh.where_needed(narrate))
+
+    def _follow_faults(self) -> None:
+        """A fault that kills the whole terminal also ends its pods, which outlive a killed agent."""
+        super()._follow_faults()
+        in_force = self._faults.in_force
+        name = terminal_of(self.components[0].number)
+        is_killed = any(one.fault.kind == 'kill' and one.fault.victim == name for one in in_force)
+        if is_killed and not self._pids() and in_force != self._down_under:
+            from kubeling.cluster.supervisor.pod_ends import kill_pods  # noqa: PLC0415 — the store starts without it
+
+            kill_pods(self.layout.data / name_of('node', self.components[0].number), self.env)
+            with contextlib.suppress(OSError):  # a full disk; the command reports that nothing was confirmed
+                self._faults.files.confirm(name, in_force)
+            self._down_under = in_force
 
     def _reaped(self, pid: int, code: int) -> None:
         if pid == self._narrator:

@@ -22,9 +22,16 @@ from kubeling.cluster.settings.model import PRIVATE
 if TYPE_CHECKING:
     from kcore.settings import Config
 
-LIBRARIES = ('aiohttp.web', 'kcore.settings', 'kcore.env.acceptor', 'kcore.env.loop', 'kcore.metrics')
+LIBRARIES = (
+    'aiohttp.web',
+    'kcore.settings',
+    'kcore.env.acceptor',
+    'kcore.env.loop',
+    'kcore.metrics',
+    'kubeling.cluster.supervisor.member_faults',
+)
 """Libraries that several roles use, also if no role is imported before the first fork."""
-ROLE_MODULES = {'api': 'kapi.storage.kstore', 'store': 'kubeling.cluster.supervisor.member_faults'}
+ROLE_MODULES = {'api': 'kapi.storage.kstore'}
 """For a role, a module that each of its forks would otherwise import for itself."""
 PRIVATE_NODES = ('knode.runtime.node_root', 'knode.pods.csi.volumes')
 """The modules that each private node would otherwise import for itself."""

@@ -29,6 +29,8 @@ from kcontrol.kinds import RESOURCEQUOTAS
 from kcore.env import Env
 from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import condition_is, is_pod_ready, name_of
+from knode.runtime.door.shims import read_state
+from kubeling import testing
 from kubeling.cluster.directory.processes import STOPPING, running_process, wait_for_exit
 from kubeling.cluster.settings.layout import Layout
 from tests.lab.live_files import paths_matching
@@ -45,6 +47,11 @@ CTRL_C = '\x03'
 TRIES = int(os.environ.get('KUBELING_TEST_CLOSINGS', '0'))
 CLOSINGS = [(ALL[n % len(ALL)],) for n in range(TRIES)] or in_ci([(1,)], of=[(1,), ALL])
 """For each new cluster, the terminals that are closed in turn."""
+QUICK_NODE_MONITOR = {
+    'KCONTROL_NODE_MONITOR_GRACE_PERIOD_S': '8',
+    'KCONTROL_NODE_MONITOR_PERIOD_S': '1',
+    'KNODE_HEARTBEAT_S': '1',
+}
 STATIC_POD = {
     'apiVersion': 'v1',
     'kind': 'Pod',
@@ -110,7 +117,13 @@ def ready_pods(api: Http) -> list[str]:
 
 @pytest.fixture
 def machines(new_cluster: Callable[[], LocalCluster]) -> Iterator[Machines]:
-    three = Machines(new_cluster())
+    with running(new_cluster()) as three:
+        yield three
+
+
+@contextlib.contextmanager
+def running(cluster: LocalCluster) -> Iterator[Machines]:
+    three = Machines(cluster)
     try:
         three.start(*ALL)
         yield three
@@ -179,6 +192,46 @@ def freeze_and_check(machines: Machines) -> None:
     machines.windows[1].shows(*(f'{name} is back' for name in names), after=shown)
 
 
+def shims_of(cluster: LocalCluster, node: str) -> list[psutil.Process]:
+    """The processes that run the pods of a node, which must have some."""
+    files = paths_matching(cluster.data, f'{node}/pods/*/shim.json')
+    states = [read_state(Env.real().disk, file.parent) for file in files]
+    shims = [psutil.Process(state['pid']) for state in states if psutil.pid_exists(state['pid'])]
+    assert shims
+    return shims
+
+
+def script_and_check(machines: Machines) -> None:
+    """Let a script cut off an API server and close a terminal, read the status, and heal one fault after the other."""
+    script = testing.LocalCluster(machines.cluster.data)
+    with machines.api(1) as api:
+        node = max(until_sync(lambda: ready_pods(api), every_s=0.1))
+    closed = int(node.removeprefix('node-'))
+    window = machines.windows[closed]
+    cut_off = f'api-{closed % len(ALL) + 1}'
+    shims = shims_of(machines.cluster, node)
+    shown = len(window.text())
+
+    assert script.cut(cut_off, duration='1h') == cut_off
+    window.shows(f'{cut_off} is cut off from the store; clients can use', after=shown)
+    assert script.kill(f'server-{closed}') == f'server-{closed}'
+    assert wait_for_exit(shims, 0) == []
+    status = script.status()
+    states = {name: one['state'] for name, one in status['components'].items() if one['state'] != 'running'}
+    assert states == {f'{role}-{closed}': 'down' for role in ('store', 'api', 'manager', 'node')}
+    assert status['supervisors'].keys() == {f'server-{n}' for n in ALL}
+    assert states.keys().isdisjoint(status['roles'].values())
+    faults = {one['victim']: (one['fault'], one['secondsLeft'] is None) for one in status['faults']}
+    assert faults == {f'server-{closed}': ('kill', True), cut_off: ('cut', False)}
+
+    shown = len(window.text())
+    script.heal(fault='kill')
+    window.shows(*(f'{name} ready' for name in states), after=shown)
+    assert f'fault healed: {cut_off}' not in window.text()
+    script.heal(cut_off)
+    window.shows(f'{cut_off} is back', after=shown)
+
+
 @pytest.mark.parametrize('closings', CLOSINGS)
 def test_any_terminal_can_be_closed_and_nothing_is_left_after_the_last(
     machines: Machines, closings: tuple[int, ...]
@@ -198,6 +251,7 @@ def test_any_terminal_can_be_closed_and_nothing_is_left_after_the_last(
         cluster.kubectl(f'--context=kubeling-{closed}', 'get', 'configmap', f'without-{closed}')
 
     freeze_and_check(machines)
+    script_and_check(machines)
     started += all_processes(cluster)
     interrupted, second, last = machines.windows.values()
     interrupted.type(CTRL_C)
@@ -225,6 +279,27 @@ def test_plain_kubectl_and_all_components_go_on_while_an_api_server_is_frozen(ma
     with machines.api(2) as api:
         until_sync(lambda: ready_pods(api), lambda nodes: len(nodes) == REPLICAS + len(ALL), every_s=0.1)
     cluster.kill('api-1', 'CONT')
+
+
+def test_a_node_that_is_cut_off_is_not_ready_while_its_pods_run_on(new_cluster: Callable[[], LocalCluster]) -> None:
+    cluster = new_cluster()
+    cluster.settings |= QUICK_NODE_MONITOR
+    script = testing.LocalCluster(cluster.data)
+    with running(cluster) as machines, machines.api(1) as api:
+        machines.run_pods()
+        shims = shims_of(cluster, 'node-2')
+        assert script.cut('node-2') == 'node-2'
+        cluster.kill('node-2')  # its successor must be cut off too
+        until_sync(lambda: machines.windows[2].text().count('node-2 started') == 2, every_s=0.1)
+        until_sync(lambda: 'node-2' not in open_nodes(api), every_s=0.1)
+        assert wait_for_exit(shims, 0) == shims
+        script.heal('node-2')
+        until_sync(lambda: 'node-2' in open_nodes(api) and len(ready_pods(api)) == REPLICAS, every_s=0.1)
+        assert wait_for_exit(shims, 0) == shims
+
+        script.freeze('server-3')
+        machines.windows[3].type(CTRL_C)  # a frozen terminal still stops in order
+        machines.windows[3].shows('fault healed: server-3 is frozen', 'store-3 stopped')
 
 
 def test_a_machine_runs_only_once_and_a_new_start_waits_for_its_stop(new_cluster: Callable[[], LocalCluster]) -> None:

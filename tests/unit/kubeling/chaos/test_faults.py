@@ -4,6 +4,7 @@ import itertools
 import os
 import random
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -11,7 +12,7 @@ from kcore.env import Env
 from kctl.main import main
 from kubeling.chaos.cases import draw_cases
 from kubeling.chaos.injector import FaultInjector
-from kubeling.chaos.run import _only_run
+from kubeling.chaos.run import ChaosRun, RunOptions, _only_run
 from kubeling.chaos.timeline import Strike, Timeline, Write, longest_gap
 from kubeling.cluster.directory.faults import Fault, FaultFiles, InjectedFault
 from kubeling.cluster.directory.processes import pid_file_content
@@ -59,6 +60,18 @@ def test_a_pause_that_has_not_ended_counts():
     course = Timeline([Write(9, 10, True)], [Strike('cut', 1, True, 10, 16)])
     assert course.long_pauses(5) == ['writes paused for 6.00 s during "cut, leader"']
     assert course.long_pauses(7) == []
+
+
+async def test_the_longest_pause_of_a_run_is_reported_with_its_fault(monkeypatch):
+    monkeypatch.setattr('kubeling.chaos.run._now', lambda: 10.0)
+    options = RunOptions(seed=1, seconds=1, max_pause_s=10, only='', command=())
+    run = ChaosRun(SimpleNamespace(layout=None, env=None), options)
+    work = SimpleNamespace(judge=AsyncMock(return_value={}), churns={})
+    assert (await run._report(work)).notes == {}
+    for title, began in (('kill api', 9.0), ('cut one link', 7.0), ('freeze store', 8.0)):
+        churn = SimpleNamespace(acknowledged_at=[], watched_at=[])
+        run._note_pause(Strike(title, 1, True, began, 10.0), title, {'api-1': churn}, None)
+    assert (await run._report(work)).notes == {'longest pause': '3.00 s during "cut one link"'}
 
 
 def test_a_single_process_and_another_user_are_refused(tmp_path, monkeypatch):

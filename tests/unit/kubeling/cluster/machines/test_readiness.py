@@ -11,6 +11,7 @@ from kcore.env import Env
 from kcore.meta.gvk import LEASES
 from kstore.errors import Unreachable
 from kubeling.cluster.directory import supervisors
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import founding, greeting, operations, outgrown, settings
 from kubeling.cluster.machines.roster import KEYS_ANNOTATION, Roster
 from kubeling.cluster.settings import network
@@ -98,3 +99,13 @@ def test_only_a_running_server_shows_the_state_of_the_cluster(layout, env, monke
     with supervisors.post(layout, supervisors.SUPERVISOR, env) if runs else nullcontext():
         operations.MachineOperations(layout.changed(override(apis=apis)), env).show_status()
     assert capsys.readouterr().out.splitlines()[-1].startswith(last)
+
+
+def test_a_machine_names_the_command_that_has_its_status_as_json(layout, env):
+    with pytest.raises(ClusterError, match='kctl machines -o json'):
+        operations.MachineOperations(layout, env).snapshot()
+
+
+async def test_the_leading_manager_is_that_of_the_machine_which_holds_the_lease(layout, env, monkeypatch):
+    monkeypatch.setattr(operations.roles, 'lease_holder', AsyncMock(return_value='km2'))
+    assert await operations._target(layout, 'manager-leader', env) == ('km2', 'manager-1')
