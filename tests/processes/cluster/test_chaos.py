@@ -17,6 +17,7 @@ from kubeling.testing import CommandFailed, local_cluster
 from tests.lab.localcluster import OFFLINE
 from tests.lab.waiting import until, until_sync
 from tests.support.commands import started
+from tests.support.paths import ROOT
 
 
 @pytest.fixture(scope='module')
@@ -71,10 +72,37 @@ def test_a_killed_leader_stays_down_while_a_fault_with_a_time_ends(broken, injec
 
 
 def test_what_cannot_have_a_fault_is_refused(broken):
-    with pytest.raises(CommandFailed, match='api-1 can be frozen or killed'):
-        broken.slow('api-1', delay='1s')
+    with pytest.raises(CommandFailed, match='--sync works on members of the store'):
+        broken.slow('api-1', sync='1s')
     with pytest.raises(CommandFailed, match='supervisor is no component'):
         broken.freeze('supervisor')
+    for who in ('server-1', '--help', ''):
+        with pytest.raises(CommandFailed, match=r'is no component|it is empty'):
+            broken.heal(who)
+
+
+async def test_the_api_server_cannot_write_while_it_is_cut_off_from_all_members(broken):
+    broken.cut('store-leader', peer='clients')
+    await until(lambda: can_write(broken))
+    broken.cut('store-follower', peer='clients')
+    broken.cut('store-follower', peer='api-1')
+    assert not await can_write(broken, 2)
+    broken.heal(fault='cut')
+    await until(lambda: can_write(broken))
+
+
+def test_a_leading_manager_that_is_cut_off_is_replaced(broken):
+    former = broken.cut('manager-leader')
+    until_sync(lambda: broken.status()['roles']['manager-leader'], lambda now: now not in (former, None), every_s=2)
+
+
+def test_the_rollout_of_the_example_outlives_both_leaders(broken, injector, tmp_path):
+    with started([ROOT / 'examples/chaos/rollout.py', broken.data], tmp_path, env=OFFLINE) as example:
+        assert example.wait() == 0, example.output()
+    killed, leading = re.findall(r'(manager-\d) and (store-\d)', example.output())
+    assert set(killed).isdisjoint(leading)
+    assert 'pods after: new new new new' in example.output().splitlines()
+    assert injector.files.in_force() == []
 
 
 def test_a_killed_run_leaves_no_fault(broken, injector, tmp_path):
@@ -96,6 +124,7 @@ def test_a_pause_over_the_limit_fails_the_run(broken, tmp_path):
     with chaos_run(broken, tmp_path, '--only=kill store', '--for=1ms', '--max-pause=1ms') as run:
         assert run.wait() == 1, run.output()
     assert re.search(r'paused for .* during "kill store: store-', run.output())
+    assert re.search(r'^longest pause [\d.]+ s during "kill store: store-', run.output(), re.MULTILINE)
     for figure in ('lost 0', 'watch missed 0', 'did not converge 0', 'long pauses 1'):
         assert figure in run.output().splitlines()
 

@@ -10,7 +10,7 @@ import pytest
 from tests.support.manual.pages import PAGES, blocks, name
 from tests.support.paths import ROOT
 
-EXAMPLES = ('examples/signer/pod_signer.py', *ROOT.glob('examples/store/*.py'))
+EXAMPLES = ('examples/signer/pod_signer.py', 'examples/chaos/rollout.py', *ROOT.glob('examples/store/*.py'))
 EXCERPTS = ("TYPES['flexVolume']", "{\n    ('apps', 'deployments')")
 """The beginnings of blocks that are lines for a file of the product. The tests of those files execute them."""
 
