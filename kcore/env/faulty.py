@@ -1,7 +1,7 @@
 """The real network and disk, with faults that can be set while a process runs. They need no privileges.
 
 No fault loses or changes a byte. What is sent over a cut wire waits until it is healed, as it does in TCP.
-The faults of a connection are applied at the end that has dialled it, in both directions.
+The faults of a connection are applied at one of its ends, usually that which has dialled, in both directions.
 """
 
 import asyncio
@@ -126,7 +126,7 @@ class FaultyLink(NamedTuple):
     incoming: Wire
 
 
-class _Connection(asyncio.Protocol):
+class LinkedConnection(asyncio.Protocol):
     """A connection over a link. It is the protocol of the real transport, and the transport of the real protocol."""
 
     _transport: asyncio.Transport
@@ -238,8 +238,8 @@ class FaultyNetwork(RealNetwork):
         if link is None:
             return await super().connect(factory, host, port, tls=tls)
         await self.until_dialled(host, port, has_tls=tls is not None)
-        _, connection = await super().connect(lambda: _Connection(factory(), link), host, port, tls=tls)
-        return cast(asyncio.Transport, connection), cast(_Connection, connection).protocol
+        _, connection = await super().connect(lambda: LinkedConnection(factory(), link), host, port, tls=tls)
+        return cast(asyncio.Transport, connection), cast(LinkedConnection, connection).protocol
 
     def connector(self, connections: int, idle_s: float) -> BaseConnector:
         from kcore.env.faulty_connector import FaultyConnector  # noqa: PLC0415 — a store member does without aiohttp
@@ -257,7 +257,7 @@ class FaultyNetwork(RealNetwork):
     def over_link(self, protocol: asyncio.Protocol, host: str, port: int) -> asyncio.Protocol:
         """What must take the place of a protocol at its transport, so that its bytes go over the address's link."""
         link = self._links.get((host, port))
-        return protocol if link is None else _Connection(protocol, link)
+        return protocol if link is None else LinkedConnection(protocol, link)
 
 
 class SlowFile(RealAppendFile):

@@ -1,21 +1,26 @@
 """`kctl chaos run` and `kctl chaos etcd`, which draw their faults."""
 
+from __future__ import annotations
+
 import asyncio
 import shlex
 import shutil
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
-from kcore import log
+from kcore import imports, log
 from kcore.env import Env
 from kcore.meta.times import format_duration
-from kctl.verbs.lib import flags
-from kctl.verbs.lib.clusters import NEW_FILE, one_line_errors
+from kctl.verbs.lib import flags, forwarding
+from kctl.verbs.lib.clusters import NEW_FILE, OUTER_DATA_DIR, loaded, one_line_errors
 from kubeling.cluster.errors import ClusterError
 from kubeling.text import durations
+
+if TYPE_CHECKING:
+    from kubeling.chaos.injector import FaultInjector
 
 RUN_S = 60.0
 SEEDS = 1_000_000
@@ -27,6 +32,14 @@ def duration(text: str) -> float:
     if seconds < 0.001:
         raise ValueError('it must be at least 1ms')
     return seconds
+
+
+def injector_of(data_dir: Path) -> FaultInjector:
+    with imports.quickly():
+        from kubeling.chaos.injector import FaultInjector  # noqa: PLC0415
+
+    env = Env.real()
+    return FaultInjector(loaded(data_dir, env), env)
 
 
 def _run_options(default_time: str) -> Callable[[Any], Any]:
@@ -56,6 +69,55 @@ def _prepare(words: tuple[str, ...], plot_file: Path | None, *, plot: bool) -> P
         raise ClusterError(f'{words[0]}: command not found.')
     log.setup('kctl', level='error', final=False)  # the clients would warn of each fault
     return picture
+
+
+@click.command(context_settings={'allow_interspersed_args': False})
+@_run_options(f'while COMMAND runs, or {RUN_S:g}s')
+@click.option(
+    '--max-pause',
+    type=duration,
+    default='10s',
+    show_default=True,
+    metavar='DURATION',
+    help='Fail if the writes or the watch at a healthy API server pause for longer.',
+)
+@OUTER_DATA_DIR
+@click.argument('words', metavar='[-- COMMAND]', nargs=-1)
+@one_line_errors
+def run(
+    words: tuple[str, ...],
+    *,
+    seconds: float | None,
+    seed: int | None,
+    max_pause: float,
+    only: str,
+    plot: bool,
+    plot_file: Path | None,
+    data_dir: Path,
+) -> None:
+    """Inject one random fault after another, and check that the cluster keeps working.
+
+    It fails for a lost write, a skipped event, a Deployment that does not converge, or a long pause.
+    COMMAND gets the cluster's KUBECONFIG, and keeps its exit code if it fails.
+    """
+    from kubeling.chaos import report as reports  # noqa: PLC0415
+    from kubeling.chaos.run import ChaosRun, RunOptions  # noqa: PLC0415
+
+    picture = _prepare(words, plot_file, plot=plot)
+    if forwarding.has_container(data_dir):
+        raise ClusterError('this cluster runs in a container, where only the single faults work.')
+    injector = injector_of(data_dir)
+    if seed is None:
+        seed = injector.env.rng.randrange(SEEDS)
+    if not words:
+        seconds = seconds or RUN_S
+    trial = ChaosRun(injector, RunOptions(seed=seed, seconds=seconds, max_pause_s=max_pause, only=only, command=words))
+    report = asyncio.run(trial.judged())
+    report.show()
+    if picture and report.struck:
+        reports.draw({'Kubeling': report}, picture, seed)
+    print(report.verdict(seed, is_partial=bool(trial.program.signal)))
+    raise SystemExit(trial.program.exit_code(is_clean=report.is_clean))
 
 
 @click.command(context_settings={'allow_interspersed_args': False})

@@ -6,7 +6,6 @@ the healing would hide that the cluster cannot go on by itself.
 
 import asyncio
 import contextlib
-import signal
 from collections import Counter
 from collections.abc import Awaitable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -14,12 +13,12 @@ from functools import partial
 
 from kcore import filelocks, tasks
 from kcore.env import Env
-from kcore.terminal import SIGNAL_EXIT_BASE
 from kstore.client import StoreClient
-from kubeling.chaos.cases import draw_cases, spared
+from kubeling.chaos.cases import DURATIONS_S, draw_cases, spared, title_of
 from kubeling.chaos.churn import HEAL_S, Churn
 from kubeling.chaos.deck import deal
 from kubeling.chaos.injector import FaultInjector
+from kubeling.chaos.program import Program
 from kubeling.chaos.report import Report
 from kubeling.chaos.timeline import NO_MEMBER, POLL_S, SILENT_S, Role, Strike, Timeline, longest_gap
 from kubeling.chaos.workload import Workload, workload
@@ -29,14 +28,10 @@ from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import ClusterPlan
 from kubeling.cluster.settings.components import all_components
 
-DURATIONS_S = (2.0, 3.0, 4.0, 6.0, 15.0)
-"""How long a fault lasts at least. The last outlasts the timeouts of the store and of its clients."""
 REPLICAS = 4
 """The size to which the Deployment grows from 1 under each fault. Each of three nodes can get a new pod."""
 CONVERGE_S = 30.0
 """The time that a Deployment has under a fault. It is twice the time after which a lost manager's Lease ends."""
-INTERRUPT_S = 10.0
-"""The time that the command has after Ctrl-C, which it gets from the terminal. Then it gets SIGTERM."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,18 +54,13 @@ class ChaosRun:
         self._options = options
         self._rng = Env.real(options.seed).rng  # the clients draw from the other as they go
         self._timeline = Timeline()
-        self._has_struck = asyncio.Event()
-        self._is_over = asyncio.Event()
-        self._signalled = asyncio.Event()
         self._circumstances = 'before the first fault'
         self._began = 0.0
         self._longest_pause = (0.0, '')
         """Its seconds, and the title of its fault."""
         self._violations = Counter({'long pauses': 0, 'did not converge': 0})
         self._problems: list[str] = []
-        self.signal = 0
-        """The signal that has cut the run short, if any."""
-        self.command_code = 0
+        self.program = Program(options.command, self._env)
 
     async def judged(self) -> Report:
         """Inflict the faults, and judge the cluster. Raises ClusterError, ClientError, NoSuchFault."""
@@ -83,7 +73,7 @@ class ChaosRun:
                     'this cluster has no part that another could replace, so a run has no fault to draw.'
                 )
             deck = deal(cases, self._options.only, self._rng)
-            self._heed_signals()
+            self.program.heed_signals()
             work = await stack.enter_async_context(workload(self._layout, self._env, self._timeline))
             for follower in self._follow_roles():
                 stack.push_async_callback(tasks.stop, follower)
@@ -92,24 +82,10 @@ class ChaosRun:
             async with asyncio.TaskGroup() as group:
                 if self._options.command:
                     tasks.start(group, 'command', self._run_command())
-                await tasks.first(self._inflict(deck, work), self._is_over.wait())
-                self._is_over.set()
+                await tasks.first(self._inflict(deck, work), self.program.is_over.wait())
+                self.program.is_over.set()
             await tasks.stop(*writers)
             return await self._report(work)
-
-    def _heed_signals(self) -> None:
-        """Let the first signal end the faults, and a second one the process. `kcore.terminal` makes SIGHUP a SIGINT."""
-        loop = asyncio.get_running_loop()
-
-        def stop(number: int) -> None:
-            self.signal = number
-            self._signalled.set()
-            self._is_over.set()
-            print('healing, to judge the run so far; Ctrl-C again ends it now', flush=True)
-            signal.signal(number, signal.SIG_DFL)
-
-        for number in (signal.SIGINT, signal.SIGTERM):
-            loop.add_signal_handler(number, stop, number)
 
     def _follow_roles(self) -> Iterator[asyncio.Task[None]]:
         for place in range(1, len(self._injector.members) + 1):
@@ -119,23 +95,8 @@ class ChaosRun:
             yield tasks.start_detached('role', self._timeline.follow_role(place, connect))
 
     async def _run_command(self) -> None:
-        """Run the user's command. It starts under the first fault, so that even a short one meets a fault."""
-        await tasks.first(self._has_struck.wait(), self._is_over.wait())
-        if self._is_over.is_set():
-            return
-        environment = child_environment(self._layout.kubeconfig)
-        process = await self._env.processes.spawn(self._options.command, env=environment, stdin=0, stdout=1, stderr=2)
-        try:
-            await tasks.first(process.wait(), self._signalled.wait())
-            with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(process.wait(), INTERRUPT_S if self.signal == signal.SIGINT else 0)
-        finally:
-            process.signal(signal.SIGTERM)
-        code = await process.wait()
-        self.command_code = code if code >= 0 else SIGNAL_EXIT_BASE - code
-        if code and not self.signal:
-            self._problems.append(f'the command failed with exit code {self.command_code} {self._circumstances}')
-        self._is_over.set()
+        if await self.program.run(child_environment(self._layout.kubeconfig)):
+            self._problems.append(f'the command failed with exit code {self.program.code} {self._circumstances}')
 
     async def _inflict(self, deck: Iterator[str], work: Workload) -> None:
         seconds = self._options.seconds
@@ -170,10 +131,10 @@ class ChaosRun:
             try:
                 for fault in faults:
                     injected.append(await self._injector.inject(fault, ends_with_caller=True))  # noqa: PERF401 — to heal a part
-                title = _title(case, [one.fault for one in injected], leaders)
+                title = title_of(case, [one.fault for one in injected], leaders)
                 self._circumstances = f'during "{title}"'
                 self._timeline.strikes.append(strike)
-                self._has_struck.set()
+                self.program.may_start.set()  # under the first fault, so that even a short command meets one
                 scaled_s = await self._demand_progress(faults, work, healthy)
             finally:
                 strike.ended = _now()
@@ -271,14 +232,6 @@ def _require_whole(injector: FaultInjector) -> None:
 
 def _print_row(times: Sequence[str], fault: str) -> None:
     print(*(cell.rjust(6) for cell in times), fault, sep='  ', flush=True)
-
-
-def _title(case: str, faults: Sequence[Fault], leaders: Sequence[str]) -> str:
-    """The name of a case, and what it does to whom."""
-    text = '; '.join(map(str, faults))
-    for leader in leaders:
-        text = text.replace(leader, f'{leader} (leader)')
-    return f'{case}: {text}'
 
 
 async def _until_served(churns: Mapping[str, Churn]) -> None:

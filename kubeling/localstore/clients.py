@@ -2,11 +2,11 @@
 
 import asyncio
 
-from kcore.env.faulty import FaultyLink, _Connection
+from kcore.env.faulty import FaultyLink, LinkedConnection
 from kubeling.localstore.witness import FrameTap, Witness
 
 
-class ClientConnection(_Connection):
+class ClientConnection(LinkedConnection):
     """Requests are recorded when they leave the link, and responses before they enter it."""
 
     _tap: FrameTap | None = None

@@ -9,13 +9,12 @@ import math
 from dataclasses import dataclass, field
 
 from kubeling.chaos.timeline import Role, Strike, Timeline
-from kubeling.cluster.directory.faults import Fault, Kind
+from kubeling.cluster.directory.faults import CLIENTS, Fault, Kind
 from kubeling.cluster.supervisor.member_faults import quality_of
 from kubeling.localstore.faulty import FaultyMembers, controls_of, delay_syncs
 from kubeling.localstore.member import CLIENTS_CHANGED
 from kubeling.localstore.members import HEAL_S, Member, kill
 
-CLIENTS = 'clients'
 CONFIRM_POLL_S = 0.005
 
 

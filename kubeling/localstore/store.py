@@ -23,9 +23,9 @@ from kstore.errors import StoreError, Timeout
 from kstore.model import NO_END
 from kubeling.chaos.report import mistake_of_picture
 from kubeling.chaos.timeline import SILENT_S, Timeline
-from kubeling.cluster.directory.faults import Direction, Fault, Kind, parse_rate
+from kubeling.cluster.directory.faults import CLIENTS, Direction, Fault, Kind, parse_rate
 from kubeling.folders import test_folder
-from kubeling.localstore.faults import CLIENTS, StoreFaults
+from kubeling.localstore.faults import StoreFaults
 from kubeling.localstore.faulty import FaultyMembers
 from kubeling.localstore.history import Operation
 from kubeling.localstore.members import HEAL_S, POLL_S, Member

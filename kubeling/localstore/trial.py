@@ -16,8 +16,7 @@ from kubeling.chaos.cases import DELAY_S, DURATIONS_S, cases_of_store, title_of
 from kubeling.chaos.deck import deal
 from kubeling.chaos.program import Program
 from kubeling.chaos.report import Report
-from kubeling.cluster.directory.faults import Fault
-from kubeling.localstore.faults import CLIENTS
+from kubeling.cluster.directory.faults import CLIENTS, Fault
 from kubeling.localstore.linear import NotLinearizable
 from kubeling.localstore.ports import HOST
 from kubeling.localstore.store import LocalStore, NoCalls

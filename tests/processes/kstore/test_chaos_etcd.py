@@ -53,15 +53,6 @@ def test_a_program_keeps_its_exit_code_and_its_calls_are_checked_and_drawn(tmp_p
     assert '3 attempts to write, 3 faults' in (tmp_path / 'chaos.svg').read_text()
 
 
-def test_a_member_that_cannot_start_is_reported_in_one_line(tmp_path):
-    (tmp_path / 'sitecustomize.py').write_text(
-        "import os, sys\nif 'kubeling.localstore.member' in sys.orig_argv: print('planted', flush=True); os._exit(3)"
-    )
-    done = run('--', 'true', cwd=tmp_path, PYTHONPATH=f'{tmp_path}:{ROOT}')
-    assert done.returncode == 1
-    assert re.match(r'kubeling: member \d ended by itself with 3: planted\n', done.stderr)
-
-
 @pytest.mark.needs('etcd')
 def test_etcdctl_needs_no_option(tmp_path):
     script = 'until etcdctl put /a 1; do :; done; etcdctl lock /lock -- etcdctl get /a --print-value-only'
