@@ -59,6 +59,6 @@ LEASE_MUTANTS = (
     Mutant('a Lock call that is late on the wire leaves its key', GIVEN_UP, 0, 'kstore/etcdapi/proposer.py',
            'if write.on_settled is not None and code', 'if False and code'),
     Mutant('a Lock call takes over a key that is about to be deleted', 'locks', 25, 'kstore/etcdapi/concurrency.py', 'if place.mod == contender.owned:', 'if True:'),
-    Mutant('a native lock is released without a compare', GIVEN_UP, 0, 'kstore/recipes.py',
-           'await _delete(self._client, self.key, token)', 'await self._client.delete(self.key)'),
+    Mutant('a native lock is released without a compare', GIVEN_UP, 0, 'kstore/recipes/lock.py',
+           'await keys.delete(self._client, held.key, held.token)', 'await self._client.delete(held.key)'),
 )  # fmt: skip
