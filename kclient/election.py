@@ -3,7 +3,7 @@
 Candidates never compare the clocks of two hosts. A candidate takes over once *it* has observed the same record for
 `lease_duration_s`. The leader stops `renew_deadline_s` after the *start* of its last successful renewal, by its own
 monotonic clock. The difference is the safety margin: `lead` is cancelled, and `check` refuses writes, before another
-candidate can have taken over, even if this process was stopped (SIGSTOP) meanwhile.
+candidate can have taken over. If this process was stopped (SIGSTOP) meanwhile, both happen as soon as it wakes.
 
 Source: client-go tools/leaderelection/leaderelection.go. It differs in three ways: `check` fences writes, a leader
 that cannot do its work steps down (`step_down_reason`), and one that loses the lease campaigns again.
@@ -13,10 +13,12 @@ work remembers writes that are lost. The older record says nothing about who lea
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+import contextlib
+import math
+from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
 from datetime import datetime
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from kclient.api import Client
 from kclient.errors import AlreadyExists, ClientError, Conflict, Deposed, NotFound
@@ -26,7 +28,7 @@ from kcore.loggers import LibraryLogger
 from kcore.meta.gvk import LEASES
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import format_micro
-from kcore.tasks import causes, start_detached, stop
+from kcore.tasks import causes, start_detached
 
 log = LibraryLogger('kclient.election')
 
@@ -119,10 +121,52 @@ def claim(lease: Obj, identity: str, timing: Timing, now: datetime) -> Obj:
     spec.setdefault('leaseTransitions', 0)
     spec |= {
         'holderIdentity': identity,
-        'leaseDurationSeconds': max(1, round(timing.lease_duration_s)),
+        'leaseDurationSeconds': math.ceil(timing.lease_duration_s),
         'renewTime': stamp,
     }
     return {**lease, 'spec': spec}
+
+
+class _Term:
+    """The task of one leadership, and the timer that cancels it at the renew deadline.
+
+    The timer's callback does that itself. In a process that wakes from a freeze, it runs before the task's next step.
+    """
+
+    def __init__(self, name: str, work: Coroutine[Any, Any, str], left_s: Callable[[], float]) -> None:
+        self.task = start_detached(name, work)
+        self.is_cancelled = False
+        self._left_s = left_s
+        self._timer: asyncio.TimerHandle | None = None
+        self._watch_deadline()
+
+    def outcome(self) -> str:
+        """The task's result or exception; '' if it still runs, or was cancelled at the deadline."""
+        if not self.task.done() or (self.is_cancelled and self.task.cancelled()):
+            return ''
+        return self.task.result()
+
+    async def end(self) -> None:
+        """Cancel the task and wait for it. A task that is stopping already may finish its clean-up."""
+        if self._timer is not None:
+            self._timer.cancel()
+        if self.task.done():
+            return
+        if not self.is_cancelled:
+            self.task.cancel()
+        caller = asyncio.current_task()
+        assert caller is not None
+        requests = caller.cancelling()
+        with contextlib.suppress(asyncio.CancelledError):
+            await self.task
+        if caller.cancelling() > requests:
+            raise asyncio.CancelledError
+
+    def _watch_deadline(self) -> None:
+        if (left_s := self._left_s()) > 0:
+            self._timer = asyncio.get_running_loop().call_later(left_s, self._watch_deadline)
+        else:
+            self.is_cancelled = self.task.cancel()
 
 
 class LeaderElector:
@@ -152,6 +196,7 @@ class LeaderElector:
         self._valid_until = float('-inf')
         """The renew deadline, in monotonic seconds. Until then no other candidate can hold the lease."""
         self._has_reached_api = False
+        self._running = asyncio.Lock()
         self.transitions = 0
         """How often this elector has become the leader."""
         self.is_abstaining = False
@@ -171,10 +216,13 @@ class LeaderElector:
 
     def check(self) -> float:
         """The seconds for which the lease is certainly ours, for `Client.guarded`. Raises Deposed when it is not."""
-        left_s = self._valid_until - self._env.clock.monotonic()
+        left_s = self._left_s()
         if left_s <= 0:
             raise Deposed(f'{self._identity} does not hold lease {self._namespace}/{self._name} for certain any more')
         return left_s
+
+    def _left_s(self) -> float:
+        return self._valid_until - self._env.clock.monotonic()
 
     async def run(
         self, lead: Callable[[], Awaitable[None]], *, step_down_reason: Callable[[], str] = lambda: ''
@@ -183,26 +231,32 @@ class LeaderElector:
 
         Cancellation releases the lease. An exception of `lead` ends the election, unless it is Deposed: after a pause
         of the process, `lead` may get that from a write before the elector notices the loss.
+        A second call waits until the first has ended, since both have the same identity.
 
         step_down_reason: is called after each renewal. It returns '' if `lead` can do its work.
         """
-        while True:
-            await self._acquire()
-            self.transitions += 1
-            log.info('leadership gained', object=f'{self._namespace}/{self._name}', identity=self._identity)
-            task = start_detached(f'leading {self._name}', self._lead_until_deposed(lead))
-            try:
-                reason = await self._renew(task, step_down_reason)
-                self.is_abstaining = bool(reason)
-            finally:
-                # In this order, so that `lead` has stopped before another candidate can acquire the lease.
-                await _cancel_and_wait(task)
-                await self._release()
-            log.warning('leadership lost', object=f'{self._namespace}/{self._name}', identity=self._identity)
-            if reason:
-                log.warning('the leader has stepped down', object=f'{self._namespace}/{self._name}', err=reason)
-                await asyncio.sleep(ABSTAIN_PERIODS * self.timing.retry_period_s)
-                self.is_abstaining = False
+        async with self._running:
+            while True:
+                await self._acquire()
+                await self._hold(lead, step_down_reason)
+
+    async def _hold(self, lead: Callable[[], Awaitable[None]], step_down_reason: Callable[[], str]) -> None:
+        """Lead for one term, and release the lease."""
+        self.transitions += 1
+        log.info('leadership gained', object=f'{self._namespace}/{self._name}', identity=self._identity)
+        term = _Term(f'leading {self._name}', self._lead_until_deposed(lead), self._left_s)
+        try:
+            reason = await self._renew(term, step_down_reason)
+            self.is_abstaining = bool(reason)
+        finally:
+            # In this order, so that `lead` has stopped before another candidate can acquire the lease.
+            await term.end()
+            await self._release()
+        log.warning('leadership lost', object=f'{self._namespace}/{self._name}', identity=self._identity)
+        if reason:
+            log.warning('the leader has stepped down', object=f'{self._namespace}/{self._name}', err=reason)
+            await asyncio.sleep(ABSTAIN_PERIODS * self.timing.retry_period_s)
+            self.is_abstaining = False
 
     async def _lead_until_deposed(self, lead: Callable[[], Awaitable[None]]) -> str:
         """Run `lead` until it raises Deposed. Returns that as the reason to step down; '' if the lease has expired."""
@@ -226,7 +280,7 @@ class LeaderElector:
             await asyncio.sleep(retry_s if self._has_reached_api else first_contact.next())
             won = self.may_compete() and await self._try_acquire_or_renew()
 
-    async def _renew(self, task: asyncio.Task[str], step_down_reason: Callable[[], str]) -> str:
+    async def _renew(self, term: _Term, step_down_reason: Callable[[], str]) -> str:
         """Renew the lease until the leadership ends. Returns the reason to step down, or '' if the lease was lost.
 
         If the task of `lead` ends first, this returns its result or raises its exception.
@@ -234,10 +288,10 @@ class LeaderElector:
         monotonic = self._env.clock.monotonic
         retry_at = monotonic() + self.timing.retry_period_s
         setbacks = self._observer.setbacks
-        while monotonic() < self._valid_until:
-            done, _ = await asyncio.wait({task}, timeout=max(0.0, min(retry_at, self._valid_until) - monotonic()))
-            if done:
-                return task.result()
+        while self.leading and not term.is_cancelled:
+            await asyncio.wait({term.task}, timeout=max(0.0, min(retry_at, self._valid_until) - monotonic()))
+            if term.task.done():
+                break
             retry_at = monotonic() + self.timing.retry_period_s
             try:
                 # A renewal that hangs must not outlive the deadline; one that starts after it must not be tried.
@@ -252,7 +306,7 @@ class LeaderElector:
                 return reason
             if self._observer.holder not in ('', self._identity):  # another candidate has taken it
                 self._valid_until = float('-inf')
-        return ''
+        return term.outcome()
 
     async def _try_acquire_or_renew(self) -> bool:
         """Make one attempt. Returns False if another candidate holds the lease, or the request has failed."""
@@ -317,9 +371,3 @@ class LeaderElector:
                 await self._client.update(LEASES, {**lease, 'spec': spec})
         except (ClientError, TimeoutError) as e:
             log.info('lease could not be released', object=f'{self._namespace}/{self._name}', err=str(e))
-
-
-async def _cancel_and_wait(task: asyncio.Task[str]) -> None:
-    """Cancel a task and wait for it. If it has raised, `_renew` has reported that already."""
-    if not task.done():
-        await stop(task)

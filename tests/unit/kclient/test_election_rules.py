@@ -379,6 +379,11 @@ def test_work_that_returns_ends_the_election_with_an_error_and_frees_the_lease(e
         assert e.holder == ''
 
 
+def test_a_lease_states_no_shorter_duration_than_its_holder_counts_on():
+    claimed = claim({}, 'me', Timing(2.4, 2.3, 0.5), datetime(2026, 1, 1, tzinfo=UTC))
+    assert claimed['spec']['leaseDurationSeconds'] == 3
+
+
 def test_a_term_ends_when_the_lease_has_gone_back_and_the_next_one_begins_at_once(e):
     @e.play
     async def _():
