@@ -44,6 +44,11 @@ The store has these worlds. Those after `members` run only with `--only`.
   writers. Faults: partitions of followers and leaders, slow links and disks, leaders that keep changing. Checkers: no
   write that was given up is sent; a lock has one holder, and no key of a failed call stays; a lease that is renewed on
   time lives, and costs no wait and no entry; one that is not renewed ends; no response names a past revision.
+- `recipes`. Runs: three processes that work under `Lock`, `Election` or etcd's services for them, also in tasks that
+  share a lock or a session; or that wait at a `Barrier`. Faults: cuts, freezes and kills of processes and members,
+  cancellations, compactions. Checkers: no two work at the same moment; a holder that wakes runs no further step; a
+  guarded write is that of the holder; nobody passes a closed barrier; all get a turn, and observers follow, after the
+  heal.
 
 Odd `store` seeds add split brains, paused leaders, full tables, small history slices and quick disks. Three in ten of
 them use long leases, and three in ten make all clients swap one key. Even `raft` seeds add late duplicates and small
@@ -53,6 +58,11 @@ transactions that delete are long writes, which pause.
 
 A checker sees only the clients' history (`history.py`) and the members' record (`ledger.py`). The checkers are tested
 on histories that are known to be wrong, and the linearizability search is compared with brute force.
+
+The world `electors` runs only with `--only`. Runs: three candidates of `LeaderElector` with different timings, and a
+model of the API server. Faults: late requests and responses, freezes, kills, cancellations, outages, jumps of the wall
+clock. Checkers: no two work at the same moment; a leader that wakes runs no further step, and `check` refuses its
+writes; one works after the heal.
 
 The world `cluster` runs only with `--only`, since a seed takes seconds. Runs: three each of members, API servers,
 managers and agents with simulated pods, under a Deployment, a StatefulSet and Jobs. Faults: SIGSTOP, isolation, cuts
@@ -87,9 +97,11 @@ _OF_THE_STORE = (
     'restore',
     'amnesia',
     'locks',
+    'recipes',
 )
 WORLDS = {
     **{name: f'tests.support.sim.kstore.{name}_world' for name in _OF_THE_STORE},
+    'electors': 'tests.support.sim.electors_world',
     'cluster': 'tests.support.sim.cluster.world',
 }
 """The module of each world. Only those that run are imported, because importing all takes longer than most seeds."""

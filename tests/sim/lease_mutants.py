@@ -5,6 +5,8 @@ from tests.sim.mutant import Mutant
 
 RENEWALS = 'unit tests/servers/sim/kstore/test_renewals.py'
 GIVEN_UP = 'unit tests/servers/sim/kstore/test_given_up.py'
+SESSIONS = 'unit tests/servers/sim/kstore/test_sessions.py'
+CONTENDERS = 'unit tests/servers/sim/kstore/test_contenders.py'
 
 LEASE_MUTANTS = (
     # --- leases ---------------------------------------------------------------------------------------------------
@@ -61,4 +63,18 @@ LEASE_MUTANTS = (
     Mutant('a Lock call takes over a key that is about to be deleted', 'locks', 25, 'kstore/etcdapi/concurrency.py', 'if place.mod == contender.owned:', 'if True:'),
     Mutant('a native lock is released without a compare', GIVEN_UP, 0, 'kstore/recipes/lock.py',
            'await keys.delete(self._client, held.key, held.token)', 'await self._client.delete(held.key)'),
+    # --- recipes and electors -------------------------------------------------------------------------------------
+    Mutant('recipes: work has no time to stop', 'recipes', 0, 'kstore/recipes/lease.py', '(1 - MARGIN_FRACTION) * self._ttl_s', '1.1 * self._ttl_s'),
+    Mutant('recipes: a task cancels the work, and not the timer', 'recipes', 0, 'kstore/recipes/lease.py',
+           '            work.cancel()', '            asyncio.get_running_loop().call_soon(work.cancel)'),
+    Mutant('recipes: a renewal counts from its response', SESSIONS, 0, 'kstore/recipes/lease.py',
+           '                return\n            self._extend(sent_at)', '                return\n            self._extend(self._now())'),
+    Mutant('recipes: a lease is revoked while its work stops', 'recipes', 0, 'kstore/recipes/lease.py', 'await self._is_idle.wait()', 'pass'),
+    Mutant('recipes: guard compares nothing', SESSIONS, 0, 'kstore/recipes/lock.py', '[(self.key, None, Target.CREATE, Relation.EQUAL, token)]', '[]'),
+    Mutant('recipes: any task may use a held lock', CONTENDERS, 0, 'kstore/recipes/lock.py', 'if number == self.number:', 'if True:'),
+    Mutant('recipes: a barrier is opened without a compare', CONTENDERS, 0, 'kstore/recipes/barrier.py',
+           'keys.delete(self._client, self._key)', 'self._client.delete(self._key)'),
+    Mutant('recipes: a compaction opens a barrier', 'recipes', 0, 'kstore/recipes/keys.py',
+           'if reply.kv is None or reply.kv.create_revision != kv.create_revision:', 'if True:'),
+    Mutant('electors: a leader that wakes runs another step', 'electors', 0, 'kclient/election.py', 'self.is_cancelled = self.task.cancel()', 'pass'),
 )  # fmt: skip

@@ -1,7 +1,10 @@
 """The code of Kubeling's earlier releases, from Git's history. A test that uses it has `needs('history')`."""
 
 import subprocess
+import sys
 from pathlib import Path
+from types import ModuleType
+from unittest import mock
 
 from tests.support.paths import ROOT
 
@@ -31,3 +34,12 @@ def check_out(release: str, directory: Path, *packages: str) -> None:
     archive = subprocess.check_output(['git', '-C', ROOT, 'archive', COMMITS[release], *(packages or ['k*'])])
     directory.mkdir(exist_ok=True)
     subprocess.run(['tar', '-xC', directory], input=archive, check=True)
+
+
+def module_of(release: str, path: str) -> ModuleType:
+    """One file of a release as a module. What it imports is today's code."""
+    module = ModuleType(f'{path} of {release}')
+    source = subprocess.check_output(['git', '-C', ROOT, 'show', f'{COMMITS[release]}:{path}'])
+    with mock.patch.dict(sys.modules, {module.__name__: module}):  # `dataclass` looks its module up
+        exec(compile(source, module.__name__, 'exec'), module.__dict__)
+    return module
