@@ -404,3 +404,22 @@ def test_a_lease_that_has_gone_back_is_not_taken_while_its_forgotten_holder_may_
     imaged = {'metadata': {'resourceVersion': '4'}, 'spec': {'holderIdentity': imaged_holder}}
     observer.observe(imaged, 2)
     assert [observer.may_take(imaged, now) for now in (2, 16, 17)] == [False, False, True]
+
+
+def test_an_elector_that_is_cancelled_while_its_work_stops_at_the_deadline_ends_and_campaigns_no_more(e):
+    async def lead():
+        try:
+            await e.work()
+        finally:
+            await asyncio.sleep(4)
+
+    @e.play
+    async def _():
+        running = e.start(lead)
+        await e.at(1)
+        e.faults['update'] = 500
+        await e.at(12)
+        assert e.stopped == about(10)
+        running.cancel()
+        await asyncio.wait([running], timeout=1)
+        assert running.cancelled()

@@ -220,3 +220,23 @@ async def test_a_release_that_is_late_on_the_wire_does_not_open_a_barrier_that_w
         await barrier.hold()
         store.world.net.heal()
         assert not await succeeds(barrier.wait(), 2.0)
+
+
+@pytest.mark.parametrize('is_opened', [False, True])
+@simulated()
+async def test_a_waiter_that_was_cut_off_during_a_compaction_passes_only_a_barrier_that_was_opened(store, is_opened):
+    client = await store.native()
+    barrier = Barrier(client, b'gate')
+    await barrier.hold()
+    async with StoreClient([(store.leader().host.name, PORT)], store.world.host('waiter').env) as waiter:
+        waiting = asyncio.create_task(Barrier(waiter, b'gate').wait())
+        await asyncio.sleep(0.1)
+        store.world.net.isolate('waiter')
+        await asyncio.sleep(2.0)
+        if is_opened:
+            await barrier.release()
+        for _ in range(3):
+            await client.put(b'other', b'')
+        await client.compact(await client.revision())
+        store.world.net.heal()
+        assert await succeeds(waiting, 10.0) == is_opened
