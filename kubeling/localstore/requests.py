@@ -31,7 +31,7 @@ class Request:
 
 
 def read(query: RangeQuery, result: Callable[[bytes], Any], *, serializable: bool) -> Request:
-    options = {'revision': query.revision, 'serializable': serializable}
+    options: dict[str, Any] = {'revision': query.revision, 'serializable': serializable}
     flags = query.flags & ~int(RangeFlag.SERIALIZABLE)
     if query._replace(flags=flags) == RangeQuery(query.key, revision=query.revision):
         return Request('get', (query.key,), result, options)

@@ -75,7 +75,8 @@ class Trial:
 
     async def judged(self) -> Report:
         """Run the command under the faults, and check its calls. Raises NoSuchFault, MemberDied, OSError."""
-        deck = deal(draw_cases(MEMBERS, self._rng, hits_leader=True), self._options.only, self._rng)
+        cases = draw_cases(MEMBERS, self._rng, hits_leader=True)
+        deck = deal(cases, self._options.only, self._rng)
         async with LocalStore(len(MEMBERS)) as store:
             self.program.heed_signals()
             print(f'Breaking a store at {",".join(store.etcd_endpoints)} (seed {self._options.seed}).', flush=True)
@@ -86,7 +87,7 @@ class Trial:
                 await running
             finally:
                 await tasks.stop(running)
-            return await self._report(store)
+            return await self._report(store, [case for case in cases if self._options.only in case])
 
     async def _run_command(self, store: LocalStore) -> None:
         if await self.program.run(environment_of(store.endpoints, os.environ)):
@@ -121,14 +122,20 @@ class Trial:
             if fault.kind == 'cut':
                 await store.cut(fault.victim, peer=fault.peer, direction=fault.direction)
             elif fault.kind == 'slow':
-                amounts = {'sync_s': fault.sync_s, 'delay_s': fault.delay_s, 'bits_per_s': fault.bits_per_s}
-                await store.slow(fault.victim, peer=fault.peer, direction=fault.direction, **amounts)
+                await store.slow(
+                    fault.victim,
+                    peer=fault.peer,
+                    direction=fault.direction,
+                    sync_s=fault.sync_s,
+                    delay_s=fault.delay_s,
+                    bits_per_s=fault.bits_per_s,
+                )
             else:
                 await (store.kill if fault.kind == 'kill' else store.freeze)(fault.victim)
         self._struck[case] += 1
         return title_of(case, faults, [leader])
 
-    async def _report(self, store: LocalStore) -> Report:
+    async def _report(self, store: LocalStore, cases: Sequence[str]) -> Report:
         work = {}
         violations = {'unexplained': 0}
         try:
@@ -140,7 +147,9 @@ class Trial:
             self._problems.append(NO_CALLS)
         except StoreError as e:
             self._problems.append(str(e))
-        notes = {}
+        notes: dict[str, object] = {}
+        if untried := sorted(set(cases) - self._struck.keys()):
+            notes['not tried'] = ', '.join(untried)
         if picture := self._options.picture:
             await store.plot(picture)
             notes['picture'] = picture.absolute()

@@ -6,6 +6,7 @@ pip installs them into a temporary folder first. Patroni needs PostgreSQL's `pg_
 """
 
 import argparse
+import os
 import shlex
 import subprocess
 import sys
@@ -13,6 +14,7 @@ import tempfile
 from pathlib import Path
 
 from tests.lab import guard
+from tests.lab.localcluster import OFFLINE
 from tests.lab.systems import require_linux
 from tests.outside.etcd_clients import libraries, patroni
 from tests.outside.etcd_clients.store import Store
@@ -39,7 +41,7 @@ def main() -> None:
             if args.chaos:
                 program = [sys.executable, '-m', f'{__package__}.under_faults', client, name, str(args.chaos)]
                 chaos = [sys.executable, '-m', 'kctl', 'chaos', 'etcd', f'--for={args.chaos}s']
-                subprocess.run([*chaos, '--', *program], check=True)
+                subprocess.run([*chaos, '--', *program], env=os.environ | OFFLINE, check=True)
             else:
                 with Store(shlex.split(args.server), folder / client) as store:
                     CHECKS[client](store)

@@ -11,9 +11,11 @@ import psutil
 import pytest
 
 from kubeling.cluster.directory.processes import wait_for_exit
+from tests.lab.localcluster import OFFLINE
 from tests.support.paths import ROOT
 
 KCTL = (sys.executable, '-m', 'kctl', 'chaos', 'etcd')
+ENVIRONMENT = os.environ | OFFLINE | {'PYTHONPATH': str(ROOT)}
 WORKERS = (sys.executable, str(ROOT / 'examples/store/two_workers.py'))
 CALL = """
 import json, os, sys, time, urllib.request
@@ -34,7 +36,7 @@ RangeReader._when_readable = lambda self, call, read, serializable: call.when_wr
 
 
 def run(*arguments, cwd, **variables):
-    environment = os.environ | {'PYTHONPATH': str(ROOT)} | variables
+    environment = ENVIRONMENT | variables
     return subprocess.run([*KCTL, *arguments], cwd=cwd, env=environment, capture_output=True, text=True, check=False)
 
 
@@ -95,9 +97,8 @@ def test_the_example_passes_if_it_heeds_its_lease(tmp_path):
 def test_no_member_outlives_a_run_that_a_signal_ends(tmp_path, number):
     program = CALL + "call(urls[0], 'kv/put', key='YQ==')\nprint('written', flush=True)\nsys.stdin.read()"
     argv = [*KCTL, '--only', 'slow program', '--', sys.executable, '-c', program]
-    environment = os.environ | {'PYTHONPATH': str(ROOT)}
     with subprocess.Popen(
-        argv, cwd=tmp_path, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        argv, cwd=tmp_path, env=ENVIRONMENT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as process:
         assert 'written\n' in process.stdout
         members = [

@@ -53,7 +53,7 @@ def test_a_run_is_drawn_on_request(runs, monkeypatch):
 
 @pytest.mark.parametrize('verb', ['run', 'etcd'])
 @pytest.mark.parametrize(('signal', 'code', 'exit_code'), [(0, 7, 7), (2, 7, 130), (0, 0, 0)])
-def test_a_signal_or_the_command_gives_the_exit_code(runs, capsys, verb, signal, code, exit_code):
+def test_a_signal_or_the_command_gives_the_exit_code(runs, capsys, verb, *, signal, code, exit_code):
     runs.return_value.program.signal = signal
     runs.return_value.program.code = code
     assert exit_code_of(['chaos', verb, '--', 'true']) == exit_code

@@ -81,7 +81,7 @@ def test_a_seed_repeats_the_faults_and_a_long_run_has_each_case(judged):
     reports = [judged(script, seed=seed) for script, seed in zip(scripts, (1, 1, 2), strict=True)]
     assert first.steps == again.steps != other.steps
     report, code = reports[0]
-    assert (code, report.work, len(report.struck)) == (0, {'calls checked': 5}, 15)
+    assert (code, report.work, len(report.struck), report.notes) == (0, {'calls checked': 5}, 15, {})
     assert {('cut', 'store-2', 'clients', 'out'), ('freeze', 'store-2'), ('kill', 'store-3')} <= set(first.steps)
     assert ('slow', 'store-2', 'both', 0.3) in first.steps
 
@@ -97,6 +97,12 @@ def test_the_command_starts_under_the_first_fault_unless_that_leaves_it_no_membe
     script = Script(0.1)
     judged(script, only=only)
     assert script.steps == steps
+
+
+def test_a_short_run_names_the_cases_that_it_has_not_reached(judged):
+    report, _ = judged(Script(0.1), only='kill')
+    assert {*report.struck, *report.notes['not tried'].split(', ')} == {'kill all', 'kill on slow disks', 'kill store'}
+    assert not any(case in report.notes['not tried'] for case in report.struck)
 
 
 def test_the_second_fault_of_a_case_hits_a_follower(judged):
