@@ -190,7 +190,7 @@ async def drive(args: argparse.Namespace, env: Env, directory: Path) -> Report:
     notes = {
         'errors that etcd causes too:': ', '.join(f'{kind} {n}' for kind, n in expected.most_common()) or 'none',
         'members replaced': cluster.replaced,
-        'longest write unavailability': f'{record.longest_gap_s:.2f} s',
+        'longest write unavailability': record.longest_pause(),
     }
     problems = [*others[:10], *cluster.deaths(), *record.timeline.long_pauses(args.max_pause)]
     return Report(done, figures, torment.struck, notes, problems)

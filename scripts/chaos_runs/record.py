@@ -37,6 +37,7 @@ class Record:
     acks: int = 0
     last_ack: float = 0.0
     longest_gap_s: float = 0.0
+    longest_gap_began: float = 0.0
     seen: list[tuple[int, bytes]] = field(default_factory=list)
     out_of_order: int = 0
     wrong: int = 0
@@ -46,9 +47,22 @@ class Record:
     def note(self, write: Write) -> None:
         self.timeline.writes.append(write)
         if write.is_acknowledged:
-            self.longest_gap_s = max(self.longest_gap_s, write.ended - self.last_ack)
+            if write.ended - self.last_ack > self.longest_gap_s:
+                self.longest_gap_s = write.ended - self.last_ack
+                self.longest_gap_began = self.last_ack
             self.last_ack = write.ended
             self.acks += 1
+
+    def longest_pause(self) -> str:
+        """The longest time without an acknowledged write, with the faults in that time, or else the last before it."""
+        figure = f'{self.longest_gap_s:.2f} s'
+        begun = [s for s in self.timeline.strikes if s.began < self.longest_gap_began + self.longest_gap_s]
+        during = ' and '.join(f'"{strike.case}"' for strike in begun if strike.ended > self.longest_gap_began)
+        if during:
+            return f'{figure}, during {during}'
+        if begun:
+            return f'{figure}, after "{max(begun, key=lambda strike: strike.ended).case}"'
+        return f'{figure}, before any fault'
 
     def say(self, text: str) -> None:
         passed = asyncio.get_running_loop().time() - self.started

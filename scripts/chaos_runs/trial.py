@@ -118,7 +118,7 @@ async def drive(args: argparse.Namespace, cluster: Cluster) -> Report:
     notes = {
         **({} if cluster.is_compared else of_disks),
         'operations in one order': len(witness.history.operations),
-        'longest write unavailability': f'{record.longest_gap_s:.2f} s',
+        'longest write unavailability': record.longest_pause(),
     }
     problems = [violation, *cluster.deaths(), '' if acknowledged else 'no write was acknowledged']
     problems += record.timeline.long_pauses(args.max_pause)

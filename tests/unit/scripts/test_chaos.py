@@ -10,6 +10,7 @@ from kubeling.chaos.timeline import Strike, Timeline, Write
 from kubeling.localstore.member import Controls
 from scripts.chaos_runs import bits, kubernetes
 from scripts.chaos_runs.comparison import common_pauses
+from scripts.chaos_runs.record import Record
 
 CREATED, UPDATED, DELETED = TRUTH = [Change(2, 'a'), Change(3, 'b'), Change(4, 'a', deleted=True)]
 
@@ -71,6 +72,23 @@ def timeline(strikes, acknowledged, unanswered=()):
 def test_a_pause_belongs_to_the_fault_during_which_it_ends_and_only_an_acknowledgement_ends_it():
     course = timeline([('cut', 10), ('SIGSTOP', 20)], acknowledged=[0, 9, 16, 19, 21, 22], unanswered=[12])
     assert course.pauses() == [7, 2]
+
+
+@pytest.mark.parametrize(
+    ('strikes', 'text'),
+    [
+        ([('cut', 1), ('kill -9', 5), ('SIGSTOP', 8)], '3.00 s, during "kill -9, leader"'),
+        ([('cut', 3.5), ('kill -9', 6)], '3.00 s, during "cut, leader" and "kill -9, leader"'),
+        ([('cut', 1), ('kill -9', 2.5), ('SIGSTOP', 8)], '3.00 s, after "kill -9, leader"'),
+        ([('cut', 8)], '3.00 s, before any fault'),
+    ],
+)
+def test_the_longest_pause_names_its_fault(strikes, text):
+    course = timeline(strikes, acknowledged=[2, 4, 7, 9], unanswered=[6])
+    record = Record(timeline=Timeline(strikes=course.strikes))
+    for write in course.writes:
+        record.note(write)
+    assert record.longest_pause() == text
 
 
 def test_only_the_faults_that_both_stores_have_suffered_are_compared():
