@@ -3,8 +3,9 @@
 It moves when the connection breaks or falls silent, when another member leads, and when its member says that it cannot
 follow the store. In the last two cases it keeps the old connection until it has a better one.
 
-A store on this machine is quiescent while idle (see `kstore.raft.heartbeats`), and so is its client. If its member then
-leaves a call unanswered, the client reads at the other members, which makes them notice a silent leader.
+If its member leaves a call unanswered, the client reads at the other members, and moves if they name another leader.
+A store on this machine is quiescent while idle (see `kstore.raft.heartbeats`), and so is its client. That read then
+also makes the others notice a silent leader.
 """
 
 import asyncio
@@ -35,6 +36,13 @@ SILENCE_MAX_S = 12.0
 ROUND_TRIPS = 5
 """The round trips that a long link adds to a wait. That is enough to connect, or for TCP to repeat a lost packet."""
 PING_S = 0.25
+LOCAL_DOUBT_S = 0.08
+"""How long a member on this machine may be silent while a call waits, before the client reads at the other members.
+
+The election timeout of a quiescent store begins only with that read.
+"""
+LOCAL_CHECK_S = 0.05
+"""The interval at which a connection to a store on this machine is checked, unless it is idle."""
 DETOUR_S = 0.5
 """How long a client that has reached a follower tries to reach the leader, before it uses the follower."""
 LEADER_CHECK_S = 3.0
@@ -88,6 +96,7 @@ class Connector:
         self._doubted = asyncio.Event()
         """Set when the member may be unable to serve."""
         self._may_doubt_at = 0.0
+        self._pinged_at = 0.0
         self._reassured = asyncio.Event()
         self._next: Reached | None = None
         """The connection that is about to replace the present one."""
@@ -189,7 +198,8 @@ class Connector:
         while True:
             await self._leader_check_due.wait()
             self._leader_check_due.clear()
-            self._avoided = None
+            if here.link.up:  # or it has just been given up, and its endpoint is to be avoided
+                self._avoided = None
             status = await _status_of(here.link)
             if here.link.hindrance:
                 self._doubted.set()
@@ -202,21 +212,23 @@ class Connector:
             await self._doubted.wait()
             self._doubted.clear()
             await tasks.first(self._find_serving(here), self._recovery(here.link))
+            self._leader_check_due.set()  # a former leader hears its successor, but may be unable to reach it
 
     async def _find_serving(self, here: Reached) -> None:
         others = [endpoint for endpoint in self.endpoints if endpoint != here.endpoint]
         while True:
             found = await self._dialer.first(others, serving=True)
-            # A silent member that has just served this read as the leader is only busy.
-            is_lost = not here.link.answered and found.leader != here.endpoint and not self._hooks.bound()
-            if here.link.hindrance or is_lost:
+            is_lost = not here.link.answered and not self._hooks.bound()
+            # A member that has just served this read as the leader has its quorum, and is only busy if it is silent.
+            if (here.link.hindrance or is_lost) and found.leader != here.endpoint:
                 why = here.link.hindrance or 'no answer'
                 log.info('connection given up', endpoint=join_address(*here.endpoint), err=why)
                 self._leader_check_at = 0.0
                 self._move_to(found)
                 return
             found.link.close()
-            await asyncio.sleep(PING_S)
+            await tasks.set_within(self._doubted, PING_S)
+            self._doubted.clear()
 
     async def _recovery(self, link: ClientLink) -> None:
         """Return once the member says that it follows the store. It sends no note if it has noticed no trouble."""
@@ -224,6 +236,8 @@ class Connector:
         while True:
             status = await _status_of(link)
             if status is not None and not link.hindrance:
+                if status.get('has_rested'):  # it cannot know yet whom it reaches, so the reads must wake the others
+                    await asyncio.sleep(PING_S)
                 return
             if await tasks.set_within(self._reassured, PING_S):
                 return
@@ -235,8 +249,10 @@ class Connector:
         loop = asyncio.get_running_loop()
         self._leader_check_at = loop.time() + LEADER_CHECK_S
         while True:
-            due = loop.time() + PING_S
-            await asyncio.sleep(PING_S)
+            local = all(is_loopback(host) for host, _ in self.endpoints)
+            pause_s = LOCAL_CHECK_S if local and self.link is not None else PING_S
+            due = loop.time() + pause_s
+            await asyncio.sleep(pause_s)
             link = self.link
             if link is None or not link.up:
                 continue
@@ -247,7 +263,6 @@ class Connector:
             if loop.time() >= self._leader_check_at:
                 self._leader_check_at = loop.time() + LEADER_CHECK_S
                 self._leader_check_due.set()
-            local = all(is_loopback(host) for host, _ in self.endpoints)
             if local and link.answered and not self._hooks.waiting():
                 await self._quiesce()
             else:
@@ -274,15 +289,19 @@ class Connector:
             self.silence_s = min(2 * self.silence_s, SILENCE_MAX_S)
             log.info('connection given up', endpoint=str(self.endpoint), err='no answer')
             self.leave(avoid=True)
-        elif silent_s > PING_S or not link.answered:
+            return
+        if silent_s > PING_S and now > self._pinged_at + PING_S / 2:
             if not link.answered and link.round_trip_s < PING_S / 2:
                 self._leader_check_due.set()  # the link may have become long, and that check measures it
             link.answered = False
+            self._pinged_at = now
             self._hooks.ping()
-            # The others may be quiescent, and would then miss a silent leader for seconds.
-            if local and self._hooks.waiting() and self.silence_s == SILENCE_S and now >= self._may_doubt_at:
-                self._may_doubt_at = now + LEADER_CHECK_S
-                self._doubted.set()
+        # The others may have elected a leader. Or they are quiescent, and would miss a silent one for seconds.
+        is_overdue = silent_s > (LOCAL_DOUBT_S if local else PING_S) + ROUND_TRIPS * link.round_trip_s
+        if is_overdue and self._hooks.waiting() and self.silence_s == SILENCE_S and now >= self._may_doubt_at:
+            self._may_doubt_at = now + LEADER_CHECK_S
+            link.answered = False
+            self._doubted.set()
 
 
 async def _status_of(link: ClientLink) -> dict[str, Any] | None:

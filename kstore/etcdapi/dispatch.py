@@ -168,7 +168,9 @@ class Dispatcher:
             reply(call, result)
 
     def _expects_leader(self) -> bool:
-        return bool(self._node.leader_id) or self._api.env.clock.monotonic() < self._election_ends_at
+        if self._node.leader_id:
+            return not self._node.is_cut_off
+        return self._api.env.clock.monotonic() < self._election_ends_at
 
     def _leader_changed(self, leader: int, term: int) -> None:
         if leader:

@@ -457,6 +457,7 @@ def _status(member: Member, elections: list[dict[str, Any]], own_alarms: list[st
         'term': node.term,
         'leader': node.leader,
         'hindrance': node.hindrance,
+        'has_rested': node.has_rested,
         'troubles': member.troubles.texts,
         'disputes': member.histories.disputes.rows(),
         'elections': elections,

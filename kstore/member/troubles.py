@@ -22,7 +22,7 @@ from kstore.replication.status import NO_LEADER
 log = structlog.get_logger('kstore.member')
 
 CHECK_S = 0.2
-"""The shortest interval between two checks, apart from those at a change of leader."""
+"""The shortest interval between two checks, apart from those at a change of leader or of the hindrance."""
 LASTING_S = 3.0
 """For how long a trouble must be there, or be gone, before the log says so. A restart of a peer takes less."""
 REMINDER_S = 60.0
@@ -66,7 +66,7 @@ class Troubles:
         return [trouble.text for trouble in self._known.values() if trouble.logged_at is not None]
 
     def check_if_due(self) -> None:
-        if self._now() >= self._checked_at + CHECK_S:
+        if self._now() >= self._checked_at + CHECK_S or self._node.hindrance != self.hindrance:
             self.check()
 
     def check(self) -> None:

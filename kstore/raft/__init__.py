@@ -15,6 +15,8 @@ This Raft departs from the thesis in these ways. Those that change only timing a
 - A part of a message counts as a heartbeat, and a long link or a leader that waits for a processor stretches the
   timeout (`contact.py`, `heartbeats.py`). A broken connection to the leader shortens it. That is only timing: no read
   relies on a timeout.
+- A follower treats a leader as silent if that hears neither it nor a quorum (`contact.py`). It drops the leader's
+  appends, as the network might.
 - The leader defers what its quorum does not need (`standby.py`), and pauses its heartbeats while idle
   (`heartbeats.py`). That is only timing.
 """

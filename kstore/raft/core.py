@@ -229,7 +229,7 @@ class RaftCore:
         if self.leading is not None:
             self.leading.report_traffic(peer)
         elif peer == self.leader and self.contact.heard():
-            self.respond_to_heartbeat(None)
+            self.respond_to_heartbeat(peer, None)
 
     def _end_quiescence(self) -> None:
         """End an idle cluster's pause of heartbeats.
@@ -444,7 +444,7 @@ class RaftCore:
         else:
             self._messages_after_sync.append(m)
 
-    def respond_to_heartbeat(self, heartbeat: Heartbeat | None) -> None:
+    def respond_to_heartbeat(self, leader: int, heartbeat: Heartbeat | None) -> None:
         """Respond to the leader's heartbeat. None stands for one that still waits behind other data."""
         response = HeartbeatResponse(
             sent_at=heartbeat.sent_at if heartbeat else 0,
@@ -453,7 +453,7 @@ class RaftCore:
             has_watches=self.has_watches(),
             is_receiving=heartbeat is None,
         )
-        self.send(response.to_message(self.leader, self.id, self.term))
+        self.send(response.to_message(leader, self.id, self.term))
 
     def add_read_state(self, index: int, context: bytes) -> None:
         self._read_states.append(ReadState(index, context))
@@ -499,6 +499,7 @@ class RaftCore:
         if term != self.term:
             self.term = term
             self.vote = NO_ONE
+            self.contact.begin_term()
         self.role = role
         self.leader = leader
         self.leading = None

@@ -80,6 +80,8 @@ class LeaderState:
         self.heartbeats = HeartbeatTimer(core.config, self._is_idle)
         self._appends = AppendSender(core.config, core.log, core.term, core.send, core.is_initial_member, core.backlog)
         self._heartbeat_due = False
+        self.lacks_quorum = False
+        """Whether no quorum had been heard for an election timeout at the last heartbeat. Others may lead by now."""
         self._head_start = QuorumHeadStart(core.config.election_ticks)
         self.has_deferred = False
         """Whether messages to a follower that serves watches are waiting for `flush_deferred`."""
@@ -106,7 +108,8 @@ class LeaderState:
             self._transfer_if_removed()
         if self.heartbeats.ticks_left > 0:
             return False
-        if core.config.check_quorum and not quorum.has_quorum(core.conf, self._counts_for_quorum):
+        self.lacks_quorum = core.config.check_quorum and not quorum.has_quorum(core.conf, self._is_heard)
+        if self.lacks_quorum and not quorum.has_quorum(core.conf, self._counts_for_quorum):
             core.become_follower(core.term, NO_ONE)
             return True
         self.heartbeats.schedule_next(self.progress.values(), core.log.last, core.cpu_starvation())
@@ -140,6 +143,9 @@ class LeaderState:
         """Count a follower as active: see `RaftCore.report_traffic`."""
         if peer in self.progress:
             self.progress[peer].heard_at = self.heartbeats.now
+
+    def _is_heard(self, member: int) -> bool:
+        return member == self._core.id or self.is_active(self.progress[member])
 
     def _counts_for_quorum(self, member: int) -> bool:
         """Whether a member counts for CheckQuorum, the majority without which this leader steps down (§6.2)."""
@@ -249,6 +255,8 @@ class LeaderState:
             round_trip=pr.round_trip,
             is_one_way=not self._counts_for_quorum(follower),
             is_quiescent=self.heartbeats.quiescent,
+            lacks_quorum=self.lacks_quorum,
+            unheard_ticks=self.heartbeats.now - pr.heard_at,
         )
         core.send(heartbeat.to_message(follower, core.id, self.term))
 
@@ -300,7 +308,8 @@ class LeaderState:
                     self._handle_append_ack(m, pr)
             elif m.type == MessageType.HEARTBEAT_RESP:
                 self._handle_heartbeat_response(m.frm, HeartbeatResponse.from_message(m), pr)
-            if pr.standby:
+            # A follower that receives a large entry answers read rounds late, but must not lose its place for that.
+            if pr.standby and not self._head_start.delays_standbys(self._core.log.committed, self.heartbeats.now):
                 choose_standbys(self._core.id, self._core.conf, self.progress)
 
     def _handle_append_ack(self, m: Message, pr: Progress) -> None:

@@ -174,17 +174,23 @@ class Heartbeat(NamedTuple):
     round_trip: int
     """The leader's estimate for this link, in ticks."""
     is_one_way: bool
-    """Whether the follower's responses fail to reach the leader."""
+    """Whether the follower's responses have failed to reach the leader for so long that it counts for no quorum."""
     is_quiescent: bool
     """Whether the leader pauses its heartbeats after this one: see `kstore.raft.heartbeats`."""
+    lacks_quorum: bool
+    """Whether the leader has heard no quorum for an election timeout. A quiescent one says False."""
+    unheard_ticks: int
+    """For how long the leader has not heard this follower. A quiescent one says 0."""
 
     def to_message(self, to: int, frm: int, term: int) -> Message:
-        slots = self.sent_at, self.round_trip, self.commit, self.is_one_way, int(self.is_quiescent), self.read_round
+        # Members up to 0.9.0 only compare the hint with 1.
+        hint = 1 if self.is_quiescent else self.unheard_ticks << 2 | self.lacks_quorum << 1
+        slots = self.sent_at, self.round_trip, self.commit, self.is_one_way, hint, self.read_round
         return Message(MessageType.HEARTBEAT, to, frm, term, *slots)
 
     @staticmethod
     def from_message(m: Message) -> Heartbeat:
-        return Heartbeat(m.commit, m.index, m.seq, m.log_term, m.reject, m.hint == 1)
+        return Heartbeat(m.commit, m.index, m.seq, m.log_term, m.reject, m.hint == 1, bool(m.hint & 2), m.hint >> 2)
 
 
 class HeartbeatResponse(NamedTuple):

@@ -242,11 +242,13 @@ def _follow_sender(core: RaftCore, m: Message) -> None:
     core.election.yield_ticks = 0
     core.election.yielded_terms.clear()
     if m.type != MessageType.HEARTBEAT and core.contact.heard():
-        core.respond_to_heartbeat(None)
+        core.respond_to_heartbeat(m.frm, None)
 
 
 def _handle_append(core: RaftCore, m: Message) -> None:
     """Handle an append (§3.5). Raises LogCorrupt if the leader lacks an entry that is committed here."""
+    if core.contact.is_abandoned:
+        return  # the leader cannot commit it, and logs that grow would make the members refuse each other's pre-votes
     _follow_sender(core, m)
     log = core.log
     if m.index < log.offset:  # those entries are compacted, so they are committed and match
@@ -267,10 +269,12 @@ def _handle_append(core: RaftCore, m: Message) -> None:
 
 
 def _handle_heartbeat(core: RaftCore, m: Message) -> None:
-    _follow_sender(core, m)
     heartbeat = Heartbeat.from_message(m)
-    core.contact.heartbeat(heartbeat)
-    core.respond_to_heartbeat(heartbeat)
+    core.contact.note_what_leader_hears(heartbeat)
+    if not core.contact.is_abandoned:
+        _follow_sender(core, m)
+        core.contact.heartbeat(heartbeat)
+    core.respond_to_heartbeat(m.frm, heartbeat)
     core.log.commit_to(heartbeat.commit)
 
 

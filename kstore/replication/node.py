@@ -33,7 +33,7 @@ from kstore.replication.recovery import recover
 from kstore.replication.retention import Retention
 from kstore.replication.snapshot import SnapshotFiles
 from kstore.replication.starvation import Starvation
-from kstore.replication.status import describe
+from kstore.replication.status import describe, hindrance
 from kstore.replication.timers import Timers
 from kstore.replication.trace import Trace, Tracer
 from kstore.replication.traffic import Traffic
@@ -358,6 +358,19 @@ class Node:
     def hears_leader(self) -> bool:
         """Whether this member leads, or has lately heard from a leader."""
         return self._core is not None and self._core.has_live_leader
+
+    @property
+    def is_cut_off(self) -> bool:
+        """Whether this member knows that its requests reach no quorum, although it may still name a leader."""
+        core = self._core
+        if core is not None and core.leading is not None:
+            return core.leading.lacks_quorum
+        return core is not None and (core.contact.is_one_way or core.contact.leader_lacks_quorum)
+
+    @property
+    def hindrance(self) -> str:
+        """`NodeStatus.hindrance`, at less cost than the whole status. Raises ProposalDropped before `run`."""
+        return hindrance(self._running(), self._fsm.applied_index, self.writer, self._traffic)
 
     @property
     def applied_index(self) -> int:

@@ -98,6 +98,8 @@ class NodeStatus:
     peers: dict[int, PeerStatus] = field(default_factory=dict)
     checked: bool = True
     """Whether `PeerStatus.active` is up to date. During quiescence, a silent member is noticed late."""
+    has_rested: bool = False
+    """Whether heartbeats are paused, or have been within two election timeouts that were not stretched."""
     log_full: bool = False
     """The log's disk has no room: this member writes nothing until it has."""
     log_crowded: bool = False

@@ -29,9 +29,9 @@ The store has these worlds. Those after `members` run only with `--only`.
   has a new id and an empty disk. Faults: the same; removed members run on. Checkers: the same; every change is
   confirmed in the end, and a seed without one fails.
 - `liveness`. Runs: `store` without tuning, on links with a bandwidth and a latency, with values of 900 kB. Faults: slow
-  disks and links for all, and a minority that stays dead, frozen, cut in some way, or with a full or hung disk.
-  Checkers: writes, reads, watches, renewals and catching up within times that follow from the hardware; the number of
-  terms; the bytes sent.
+  disks and links and a busy machine for all, and a minority that stays dead, frozen, cut in some way, or with a full or
+  hung disk. Checkers: writes, reads, watches, renewals and catching up within times that follow from the hardware; the
+  number of terms; the bytes sent.
 - `stall`. Runs: `store`. Faults: a follower's disk hangs or is full, beside a dead or partly partitioned leader.
   Checkers: a healthy, connected quorum writes and catches up in time.
 - `snapshot`. Runs: `store`, with a small log in memory. Faults: slow members return under steady writes, and are paused

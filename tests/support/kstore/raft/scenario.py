@@ -44,7 +44,8 @@ def show_heartbeat(m: Message) -> list[str]:
     """The fields of a heartbeat or its response that are set, apart from those that nearly always are."""
     kind = Heartbeat if m.type == MessageType.HEARTBEAT else HeartbeatResponse
     fields = kind.from_message(m)._asdict()
-    return [f'{name}={value}' for name, value in fields.items() if value and name not in ('sent_at', 'has_watches')]
+    usual = ('sent_at', 'has_watches', 'unheard_ticks')
+    return [f'{name}={value}' for name, value in fields.items() if value and name not in usual]
 
 
 def show_message(m: Message) -> str:

@@ -1,4 +1,4 @@
-"""The store must make progress while faults last, on disks and links as slow as the manual allows.
+"""The store must make progress while faults last, on disks, links and machines as slow as the manual allows.
 
 After a random history, a majority is repaired, and each other member gets a fault that stays. Then every client must
 write, read, renew its lease and see its event, within a time that follows from the hardware of this seed. Next the
@@ -21,6 +21,7 @@ from kstore.client import StoreClient
 from kstore.client.watchstream import WatchStream
 from kstore.errors import StoreError
 from kstore.member.member import Member
+from tests.support.sim.kstore.outage_world import stated_timeout_s
 from tests.support.sim.kstore.raft_world import Violation
 from tests.support.sim.kstore.store_world import Machine, StoreWorld
 
@@ -35,13 +36,15 @@ HUNG_DISK_S = 3.5
 """What a disk that hangs adds to that, because for so long it may be merely slow."""
 CHATTER_BYTES_PER_S = 40_000
 """More than heartbeats and small writes take."""
+LOADS = (0.0, 0.0, 0.0, 0.5, 0.9, 1.0)
+"""The shares of their time for which members wait for a processor. A stretched timeout hides needless elections."""
 NEVER_S = 1e6
 USERS = 3
 
 
 @dataclass(frozen=True)
 class Hardware:
-    """The disks and links of one seed, and the times that they explain."""
+    """The disks, links and load of one seed, and the times that they explain."""
 
     sync_s: float
     """The mean time of a sync. Each takes from half of it to one and a half."""
@@ -50,6 +53,7 @@ class Hardware:
     loss: float
     mixed: bool
     """Whether some disks are quick."""
+    load: float
 
     @staticmethod
     def draw(rng: random.Random) -> Hardware:
@@ -59,6 +63,7 @@ class Hardware:
             round_trip_s=rng.choice([0.0002, 0.0002, 0.03, 0.3]),
             loss=rng.choice([0, 0.01]),
             mixed=rng.random() < 0.25,
+            load=rng.choice(LOADS),
         )
 
     def time_s(self, *, syncs: float = 0, round_trips: float = 0, size: float = 0) -> float:
@@ -73,7 +78,7 @@ class Hardware:
     @property
     def election_s(self) -> float:
         """Silence, a pre-vote, two votes and the first entry, and a client's connections to two members."""
-        return FAILOVER_S + self.time_s(syncs=5, round_trips=20)
+        return max(FAILOVER_S, 1.3 * stated_timeout_s(self.load)) + self.time_s(syncs=5, round_trips=20)
 
 
 @dataclass
@@ -94,6 +99,7 @@ class LivenessWorld(StoreWorld):
         self.deadline_s = NEVER_S
         self.fault_every_s = 0.4
         self.hardware = Hardware.draw(rng)
+        self.set_load(self.hardware.load)
         self.broken: dict[int, str] = {}
         """The fault of each member of the minority."""
         self.users: list[User] = []

@@ -165,6 +165,11 @@ class StoreWorld:
         """The settings that say where a member's data and its peers are."""
         return {'data_dir': Path('/data'), 'peers': {m.id: m.address for m in self.machines}}
 
+    def set_load(self, share: float) -> None:
+        """Let each member measure that it waits for a processor for this share of its time. It is not slowed down."""
+        for machine in self.machines:
+            machine.host.env.processes.run_queue_s = lambda: share * self.world.clock.monotonic()
+
     def tune(self, machine: Machine, member: Member) -> None:
         """Adjust a member before it runs."""
 
