@@ -34,6 +34,8 @@ class LeaderContact:
         """For how long this follower has responded to heartbeats without being heard."""
         self._heartbeat_age = 0
         """The ticks since the last heartbeat."""
+        self._sent_at = 0
+        """When that was sent, by the leader's clock."""
         self._awake_ticks = 2 * config.election_ticks
         """The ticks since the last quiescence."""
         self._silent_ticks = 0
@@ -68,10 +70,13 @@ class LeaderContact:
         """Abandon the leader, or return to it, by what its heartbeat says about the responses.
 
         A gap between two heartbeats counts only up to their usual interval. In the rest of it this follower was stalled
-        or received nothing, so there was no response that the leader could have missed.
+        or received nothing, so there was no response that the leader could have missed. If the link has become
+        slower, the responses are probably late by as much as this heartbeat, so that time is taken off too.
         """
-        responding_ticks = min(self._heartbeat_age, self._config.election_ticks // 3)
+        late_ticks = self._heartbeat_age - (heartbeat.sent_at - self._sent_at) - 1  # the two clocks tick out of step
+        responding_ticks = min(self._heartbeat_age, self._config.election_ticks // 3) - max(0, late_ticks)
         self._heartbeat_age = 0
+        self._sent_at = heartbeat.sent_at
         self._unheard_ticks = min(self._unheard_ticks + responding_ticks, heartbeat.unheard_ticks)
         timeout = self._config.timeout_ticks(heartbeat.round_trip)
         is_unheard = self._unheard_ticks >= timeout
@@ -85,7 +90,7 @@ class LeaderContact:
     def begin_term(self) -> None:
         """Forget what the leader of the last term has heard."""
         self.is_one_way = self.leader_lacks_quorum = self.is_abandoned = False
-        self._unheard_ticks = 0
+        self._unheard_ticks = self._heartbeat_age = self._sent_at = 0
 
     def heartbeat(self, heartbeat: Heartbeat) -> None:
         """Restart the election timer. The follower must respond."""

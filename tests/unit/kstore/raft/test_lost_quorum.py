@@ -44,7 +44,7 @@ def go_unheard(core, ticks, *, lacks_quorum=True, **fields):
     """Give a follower a heartbeat with each tick, from a leader that hears none of its responses."""
     for tick in range(1, ticks + 1):
         core.tick()
-        beat(core, unheard_ticks=tick, lacks_quorum=lacks_quorum and tick >= TIMEOUT, **fields)
+        beat(core, sent_at=tick, unheard_ticks=tick, lacks_quorum=lacks_quorum and tick >= TIMEOUT, **fields)
 
 
 def test_a_leader_says_after_one_timeout_that_it_lacks_a_quorum_and_steps_down_only_after_two():
@@ -120,7 +120,16 @@ def test_a_follower_does_not_blame_the_leader_for_responses_that_it_never_sent(c
     for _ in range(counted):
         core.tick()
     for tick in range(4, 2 * TIMEOUT):
-        beat(core, unheard_ticks=tick, lacks_quorum=tick >= TIMEOUT)
+        beat(core, sent_at=tick, unheard_ticks=tick, lacks_quorum=tick >= TIMEOUT)
+    assert core.has_live_leader
+
+
+def test_a_follower_allows_its_responses_the_delay_that_the_heartbeats_have_gained():
+    core = member()
+    delay = TIMEOUT // 2 + 1
+    for _ in range(delay):
+        core.tick()
+    go_unheard(core, 2 * delay)
     assert core.has_live_leader
 
 
