@@ -67,7 +67,7 @@ MUTANTS = (
     Mutant('a standby counts as having the entries', 'store', 5, 'kstore/raft/leader.py',
            'if i == self._core.id else self.progress[i].match', 'if i == self._core.id or self.progress[i].standby else self.progress[i].match'),
     Mutant('a standby never replaces a stalled follower', 'unit tests/servers/sim/kstore/test_standby.py', 0, 'kstore/raft/leader.py',
-           '            if pr.standby:\n', '            if False:\n'),
+           'if pr.standby and not self._head_start', 'if False and not self._head_start'),
     Mutant('a request that waits does not end a rest', 'unit tests/servers/sim/kstore/test_quiescence.py', 0, 'kstore/member/router.py',
            '                self._node.wake()\n', '                pass\n'),
     Mutant('a follower ends only its own rest', 'unit tests/servers/sim/kstore/test_quiescence.py', 0, 'kstore/raft/roles.py',
@@ -77,7 +77,7 @@ MUTANTS = (
     Mutant('a leader rests although nobody answers', 'unit tests/servers/sim/kstore/test_quiescence.py', 0, 'kstore/raft/heartbeats.py',
            'all_answered and ', ''),
     Mutant('a client tells nobody of its silent leader', 'unit tests/servers/sim/kstore/test_quiescence.py', 0, 'kstore/client/connector.py',
-           'if local and self._hooks.waiting() and', 'if False and'),
+           'if is_overdue and self._hooks.waiting() and', 'if False and'),
     Mutant('a removal trusts what the leader knew before its rest', 'unit tests/servers/sim/kstore/test_quiescence.py', 0, 'kstore/member/admin.py',
            'if not status.checked:', 'if False:'),
     # --- node -----------------------------------------------------------------------------------------------------
