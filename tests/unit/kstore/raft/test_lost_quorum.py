@@ -110,7 +110,8 @@ def test_a_follower_that_is_not_heard_stays_with_a_leader_that_has_a_quorum():
 def test_a_long_link_puts_off_the_abandonment():
     core = member(stretched_ticks_max=80)
     go_unheard(core, 39, round_trip=10)
-    assert core.has_live_leader
+    core.step(APPEND)
+    assert core.log.last == 1
 
 
 @pytest.mark.parametrize('counted', [0, TIMEOUT - 1], ids=['it was stalled', 'the heartbeats were held up'])
