@@ -34,3 +34,8 @@ class ClientConnection(LinkedConnection):
         if self._tap:
             self._tap.received(data)
         super()._receive_now(data)
+
+    def _end(self, error: Exception | None) -> None:
+        if self._tap:
+            self._tap.closed()
+        super()._end(error)

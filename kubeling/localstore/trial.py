@@ -136,6 +136,12 @@ class Trial:
         return title_of(case, faults, [leader])
 
     async def _report(self, store: LocalStore, cases: Sequence[str]) -> Report:
+        notes: dict[str, object] = {}
+        if untried := sorted(set(cases) - self._struck.keys()):
+            notes['not tried'] = ', '.join(untried)
+        if picture := self._options.picture:
+            await store.plot(picture)
+            notes['picture'] = picture.absolute()
         work = {}
         violations = {'unexplained': 0}
         try:
@@ -147,10 +153,4 @@ class Trial:
             self._problems.append(NO_CALLS)
         except StoreError as e:
             self._problems.append(str(e))
-        notes: dict[str, object] = {}
-        if untried := sorted(set(cases) - self._struck.keys()):
-            notes['not tried'] = ', '.join(untried)
-        if picture := self._options.picture:
-            await store.plot(picture)
-            notes['picture'] = picture.absolute()
         return Report(work, violations, self._struck, notes, self._problems)

@@ -44,7 +44,7 @@ class Note(IntEnum):
 
     ASKED = 1  # client, method, request
     ANSWERED = 2  # response
-    FAILED = 3  # gRPC's status code
+    FAILED = 3  # gRPC's status code, or None if the client of our own protocol has left
     CHANGED = 4  # [[revision, is_put, packed key-value], ...]
 
 
@@ -141,3 +141,7 @@ class FrameTap:
             for size in _PACKED_INTEGER_BYTES:
                 if number := self._open.pop(payload[1 : 1 + size], 0):
                     self._witness.note(Note.ANSWERED, number, payload)
+
+    def closed(self) -> None:
+        while self._open:
+            self._witness.note(Note.FAILED, self._open.popitem()[1], None)

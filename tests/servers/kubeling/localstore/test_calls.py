@@ -214,6 +214,16 @@ async def test_a_swap_whose_failure_was_lost_may_succeed_unanswered_when_it_is_r
     assert await member.check() == 2
 
 
+async def test_the_wait_of_a_write_ends_when_its_client_leaves(member, etcd, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr('kstore.member.router.Router.submit', lambda *_, **__: None)
+        await exchange(member, write(1), responses=0)
+    await etcd.call('KV/Put', key=b'later')
+    left, later = member.record().writes
+    assert not left.is_acknowledged
+    assert left.ended < later.began
+
+
 async def test_malformed_requests_are_no_calls(member, etcd):
     commands = [b'\xc1', Command(Action.PUT, [1, 2]).encode(), Command(Action.TXN, [[], [[9]], []]).encode()]
     requests = [[1, Op.RANGE], [2, Op.RANGE, 5], [3, Op.REVISION, 5], *([4, Op.WRITE, one] for one in commands)]
