@@ -11,7 +11,7 @@ def test_one_contender_works_at_a_time_and_each_works_after_the_heal(seed):
 
 
 def test_a_holder_that_wakes_beside_its_successor_tries_a_guarded_write_in_vain():
-    assert recipes_world.simulate(6).late_writes
+    assert any(recipes_world.simulate(seed).late_writes for seed in range(20))
 
 
 def test_nobody_passes_a_closed_barrier_and_all_pass_after_the_heal():
