@@ -91,7 +91,7 @@ async def test_without_a_quorum_the_faults_are_named_and_an_unanswered_write_is_
             await store.freeze(member)
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(client.put(b'/a', b'2'), 0.2)
-    with pytest.raises(Timeout, match=r'no member has led .*; member \d is frozen; member \d is frozen'):
+    with pytest.raises(Timeout, match=r'no member has led .*; store-\d is frozen; store-\d is frozen'):
         await store.leader(within_s=0.2)
     await store.heal()
     assert await store.check() == 2
