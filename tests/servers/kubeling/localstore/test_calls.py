@@ -20,8 +20,9 @@ from kstore.config import StoreConfig
 from kstore.errors import BadRequest, FutureRevision, KeyNotFound
 from kstore.etcdapi.concurrency import Concurrency
 from kstore.etcdapi.reader import RangeReader
+from kstore.member.requests import Requests
 from kstore.model import NO_END, Do, Relation, Target
-from kstore.wire import Hello, Op, Role, frame, pack
+from kstore.wire import Hello, Op, Role, frame, pack, success
 from kubeling.localstore import calls
 from kubeling.localstore.history import NEVER, Operation
 from kubeling.localstore.linear import NotLinearizable
@@ -110,6 +111,17 @@ async def test_a_stale_read_in_etcds_protocol_is_found(member, etcd, monkeypatch
     assert await member.check() == 4
     await etcd.call('KV/Range', key=b'a')
     with pytest.raises(NotLinearizable, match=r"(?s)a stale read.* at store-1: get\(b'a'\).*began after.*b'new'"):
+        await member.check()
+
+
+async def test_a_request_for_the_revision_is_judged_but_not_counted(member, monkeypatch):
+    async with member.client() as client:
+        await client.put(b'a', b'1')
+        await client.revision()
+        assert await member.check() == 1
+        monkeypatch.setattr(Requests, '_after_read', lambda _, to, number, __: to.answer(number, success(pack(1))))
+        await client.revision()
+    with pytest.raises(NotLinearizable, match=r'a stale read.*\n.*revision\(\) -> 1'):
         await member.check()
 
 

@@ -2,13 +2,16 @@
 
 import asyncio
 import ssl
+from contextlib import closing
 
 import pytest
 
+from kcore.env.faulty import WireQuality
 from kubeling.cluster.directory.faults import Fault
 from kubeling.localstore.links import Links
 from kubeling.localstore.member import _Network
 from kubeling.localstore.ports import HOST
+from tests.support.ports import free_ports, is_unused
 
 
 class Ends:
@@ -80,3 +83,18 @@ async def test_a_member_dials_the_proxy_of_a_port_and_keeps_its_tls(ends):
     with pytest.raises(ConnectionError):
         await dialling
     assert await reader.read(1) == b'\x16'  # a record of the handshake
+
+
+async def test_a_port_for_probes_is_not_cut_with_the_clients():
+    outer, inner, probes = free_ports(3)
+    network = _Network({}, outer, inner, None)
+    network.clients.incoming.set(WireQuality(is_cut=True))
+    received = asyncio.StreamReader()
+    protocol = asyncio.StreamReaderProtocol(received)
+    with closing(await network.listen(lambda: protocol, HOST, probes)):
+        _, writer = await asyncio.open_connection(HOST, probes)
+        writer.write(b'probe')
+        writer.close()
+        assert await received.read() == b'probe'
+    protocol._transport.close()
+    assert is_unused((HOST, inner))
