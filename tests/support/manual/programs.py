@@ -36,6 +36,7 @@ FOREIGN = {
         'grep',
         'mkdir',
         'mktemp',
+        'seq',
         'sleep',
         'sort',
         'which',
