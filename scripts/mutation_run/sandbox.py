@@ -51,6 +51,8 @@ def _enter(checkout: Path, work: Path) -> None:
     for folder in (Path(sys.prefix), root / '.git'):
         if folder.is_dir() and folder.is_relative_to(root):
             _bind(folder, checkout / folder.relative_to(root))
+        elif folder.is_dir() and folder.is_relative_to(WORK):
+            _bind(folder, work / folder.relative_to(WORK))
     staged = work / 'checkout'  # the next mount hides the copy, if the checkout lies below /tmp
     _bind(checkout, staged)
     _bind(work, WORK)
