@@ -6,8 +6,8 @@ from kapi.history.changes import Ref
 from kapi.why.findings import listed
 from kapi.why.inquiry import Inquiry
 from kapi.why.ports import number_of
-from kcore.contracts.peers import ANYWHERE, NAMESPACE, Group, built_in, protocol_of, rules_of
-from kcore.ip import ip_address, ip_range
+from kcore.contracts.peers import ANYWHERE, NAMESPACE, Group, built_in, protocol_of, ranges_of, rules_of
+from kcore.ip import ip_address
 from kcore.meta.gvk import NAMESPACES, PODS
 from kcore.meta.names import NAME_LABEL
 from kcore.meta.objects import Obj, is_pod_finished, labels_of, name_of, namespace_of, status_of
@@ -57,7 +57,7 @@ async def include(reader: Inquiry, peers: Iterable[Peer], part: Obj) -> bool:
 def _in_block(block: Obj, address: str) -> bool:
     """Whether an ipBlock contains the address. An unknown address may be in any block."""
     try:
-        whole, *exceptions = (ip_range(text, strict=False) for text in (block['cidr'], *(block.get('except') or ())))
+        whole, exceptions = ranges_of(block)
     except ValueError:  # a stored policy may have an invalid range, and the agents ignore it
         return False
     return not address or (ip_address(address) in whole and not any(ip_address(address) in n for n in exceptions))

@@ -11,8 +11,10 @@ from dataclasses import dataclass, replace
 
 import orjson
 
+from kcore.contracts import nat64
 from kcore.contracts.balancer import INGRESS_CLIENT
 from kcore.contracts.clusterdns import PORT
+from kcore.ip import IPV4, IPV4_LOOPBACK, IPV6, IPRange, covers, family_of
 from kcore.meta.names import NAME_LABEL
 from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
 from kcore.meta.selectors import EVERYTHING, LabelSelector, from_label_selector, from_labels
@@ -29,6 +31,25 @@ INGRESS_ALIAS = '192.0.0.8'
 """Stands for INGRESS_CLIENT on upstream's API server, which refuses loopback endpoints. It is RFC 7600's dummy."""
 NAMED_PAIRS_MAX = 1000
 """The most pairs of a peer and a named port in a policy's egress rules. A peer counts once for each KiB."""
+_STAND_INS = {
+    IPV4: (IPV4_LOOPBACK, tuple(map(IPV4.range, ('10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16')))),
+    IPV6: (nat64.RANGE, (IPV6.range('fd00::/8'),)),
+}
+"""The range in which pods meet the machine, and the private ranges in which a real cluster has its machines."""
+
+
+def ranges_of(block: Obj) -> tuple[IPRange, list[IPRange]]:
+    """The range of an ipBlock, and its exceptions. Raises ValueError.
+
+    A block that leaves out a private range leaves out the machine too, although that has loopback addresses.
+    """
+    cidr = block.get('cidr') or ''
+    family = family_of(cidr)
+    whole, *exceptions = (family.range(text, strict=False) for text in (cidr, *(block.get('except') or ())))
+    machine, private = _STAND_INS[family]
+    if any(covers(exception, network) for exception in exceptions for network in private):
+        exceptions.append(machine)
+    return whole, exceptions
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,16 @@ Source: the field descriptions in k8s.io/api/networking/v1/types.go.
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 
-from kcore.contracts.peers import Group, addresses_in, is_named, named_ports, protocol_of, rules_of, selector_of
+from kcore.contracts.peers import (
+    Group,
+    addresses_in,
+    is_named,
+    named_ports,
+    protocol_of,
+    ranges_of,
+    rules_of,
+    selector_of,
+)
 from kcore.ip import IPV4, IPV6, Family, family_of, ip_address
 from kcore.meta.objects import Obj, labels_of, namespace_of, spec_of
 from knode.node.linux.permits import (
@@ -110,10 +119,8 @@ def _members(piece: Obj) -> Iterator[tuple[int, int]]:
 
 
 def _block(block: Obj) -> Ranges:
-    family = family_of(block.get('cidr') or '')
-    texts = block.get('cidr') or '', *(block.get('except') or ())
     try:
-        whole, *exceptions = (span_of(family.range(text, strict=False)) for text in texts)
+        whole, exceptions = ranges_of(block)
     except ValueError:  # stored by a release that did not validate it
         return ()
-    return clip_ranges(subtract_ranges(whole, exceptions), ADDRESS_NUMBERS[family])
+    return clip_ranges(subtract_ranges(span_of(whole), map(span_of, exceptions)), ADDRESS_NUMBERS[family_of(whole)])
