@@ -44,7 +44,7 @@ from kapi.storage.base import (
 )
 from kapi.storage.batching import WriteBatches
 from kapi.storage.entries import CacheEntry, CacheEvent
-from kapi.storage.history import HISTORY_BYTES_MAX, Total, WatchHistory, trim
+from kapi.storage.history import HISTORY_BYTES_MAX, RevisionAges, Total, WatchHistory, trim
 from kapi.storage.resource import ResourceCache
 from kapi.storage.runs import Runs
 from kapi.storage.watchers import Watcher, WatchFilter, wake
@@ -108,6 +108,7 @@ class Cache:
         self._resources: dict[str, ResourceCache] = {}
         self._remembered = Total(history_bytes)
         """The size of the histories of all resources together."""
+        self._ages = RevisionAges()
         self.revision = 0
         """The cache reflects the store at this revision."""
         self.listable_from = 0
@@ -251,6 +252,7 @@ class Cache:
         for resource in resources:
             resource.hub.flush()
         trim(self._remembered, (r.history for r in self._resources.values()))
+        self._ages.reached(batch.rv, self._env.clock.monotonic())
         self._advance(batch.rv)
         for observer in self.observers:
             observer.changed(events)
@@ -445,8 +447,9 @@ class Cache:
     def subscribe(self, prefix: str, scope: str, from_rv: int, only: WatchFilter | None) -> Watcher:
         """A watcher of `scope` that will get every change after `from_rv`. Raises Compacted; no await, so no gap."""
         cache = self.resource(prefix)
-        if from_rv < cache.history.floor:
-            raise Compacted(oldest=cache.history.floor)
+        oldest = cache.history.resumable_from(self._ages.aged(self._env.clock.monotonic()))
+        if from_rv < oldest:
+            raise Compacted(oldest=oldest)
         watcher = Watcher(only, [*cache.history.since(from_rv, scope)])
         cache.hub.add(scope, watcher)
         return watcher

@@ -2,6 +2,9 @@
 
 When all histories together are too large, the largest one gives up its oldest changes: frequent writes of large objects
 shorten their own resource's history alone.
+
+A watch resumes only as far back as Kubernetes promises, so that a client which cannot handle 410 fails here too.
+Source: k8s.io/apiserver/pkg/storage/cacher/watch_cache.go.
 """
 
 from collections import deque
@@ -15,6 +18,10 @@ HISTORY_EVENTS_MAX = 10_000
 """The most changes that are kept for one resource. A watch with an older start gets 410 and lists again."""
 HISTORY_BYTES_MAX = 64 * 1024 * 1024
 """The default size limit of the recent changes of all resources together."""
+RESUMABLE_S = 75
+"""A watch can resume from before a change for this long."""
+RESUMABLE_EVENTS = 100
+"""A watch can resume from before this many of a resource's latest changes, whatever their age."""
 TRIM_PARTS = 256
 """A history gives up 1/TRIM_PARTS of the limit at once, so that few writes pay for a search among all resources."""
 EVENT_BYTES = 400
@@ -29,12 +36,35 @@ class Total:
     size: int = 0
 
 
+class RevisionAges:
+    """When the cache reached its recent revisions, to the second."""
+
+    def __init__(self) -> None:
+        self._marks: deque[tuple[int, int]] = deque()
+        """Each second with a change, and its last revision."""
+        self._aged = 0
+
+    def reached(self, rv: int, now: float) -> None:
+        second = int(now)
+        if self._marks and self._marks[-1][0] == second:
+            self._marks.pop()
+        else:
+            self.aged(now)
+        self._marks.append((second, rv))
+
+    def aged(self, now: float) -> int:
+        """The latest revision that is older than RESUMABLE_S; 0 if there is none."""
+        while self._marks and self._marks[0][0] < int(now) - RESUMABLE_S:
+            _, self._aged = self._marks.popleft()
+        return self._aged
+
+
 class WatchHistory:
     """Changes of one resource, oldest first."""
 
     def __init__(self, floor: int, total: Total) -> None:
         self.floor = floor
-        """Watches may start at this revision or later."""
+        """All changes after this revision are kept."""
         self.size = 0
         self._events: deque[CacheEvent] = deque()
         self._total = total
@@ -60,6 +90,12 @@ class WatchHistory:
         self._events.clear()
         self._count(-self.size)
         self.floor = floor
+
+    def resumable_from(self, aged: int) -> int:
+        """The oldest revision at which a watch may start. aged: see `RevisionAges.aged`."""
+        if len(self._events) <= RESUMABLE_EVENTS:
+            return self.floor
+        return max(self.floor, min(aged, self._events[-RESUMABLE_EVENTS - 1].rv))
 
     def since(self, rv: int, scope: str) -> Iterator[CacheEvent]:
         """Events after `rv` under `scope`. The caller has compared `rv` with `floor`."""

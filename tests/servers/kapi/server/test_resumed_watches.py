@@ -42,3 +42,22 @@ def test_a_slow_watch_can_be_resumed_after_each_of_its_messages(selector, types,
             assert [(event.type, version(event.object)) for event in heard if event.type != 'BOOKMARK'] == expected
 
     run_virtually(scenario)
+
+
+def test_a_watch_resumes_from_the_last_75_seconds_and_the_last_100_changes_only():
+    async def scenario(plane):
+        async def replayed(after):
+            events = plane.admin.watch(CONFIGMAPS, 'default', resource_version=version(after), timeout_s=1)
+            return [event.object.get('code', event.type) async for event in events if event.type != 'BOOKMARK']
+
+        made = [
+            await plane.admin.create(CONFIGMAPS, {'metadata': {'name': f'c{number}', 'namespace': 'default'}})
+            for number in range(102)
+        ]
+        await asyncio.sleep(72)
+        assert await replayed(made[0]) == ['ADDED'] * 101
+        await asyncio.sleep(5)
+        assert await replayed(made[1]) == ['ADDED'] * 100
+        assert await replayed(made[0]) == [410]
+
+    run_virtually(scenario)
