@@ -1,10 +1,13 @@
 """ServiceAccount: a pod runs as `default` unless it names another account, and carries that account's token.
 
 The token is a projected volume at the place where in-cluster clients look, unless the pod (first) or the account says
-no. Differs from upstream: a missing `default` account is no reason to refuse, because it is made a moment after its
-namespace; see docs/reference/divergences.md. Source: plugin/pkg/admission/serviceaccount/admission.go.
+no. A controller makes the `default` account a moment after its namespace, so a pod waits for that one.
+Differs from upstream: an API server that has no such controller does without; see docs/reference/divergences.md.
+Source: plugin/pkg/admission/serviceaccount/admission.go.
 """
 
+import asyncio
+import contextlib
 from collections.abc import Iterator
 
 import orjson
@@ -12,11 +15,15 @@ import orjson
 from kapi.admission.chain import Attributes, Handling, Operation, Phase, Plugin, look_up
 from kapi.registry.metadata import generated_name
 from kapi.storage.cache import Cache
+from kapi.storage.watchers import WatchEnded
 from kcore.env import Env
 from kcore.meta.objects import Obj, annotations_of, get_path, name_of
 from kcore.meta.podrefs import objects_used_by
 
 DEFAULT = 'default'
+DEFAULT_WAIT_S = 2.0
+"""How long a pod waits for the `default` account of its namespace."""
+ACCOUNTS = '/registry/serviceaccounts/'
 MOUNT_PATH = '/var/run/secrets/kubernetes.io/serviceaccount'
 VOLUME_PREFIX = 'kube-api-access-'
 TOKEN_LIFETIME_S = 3_607
@@ -82,21 +89,38 @@ class ServiceAccount(Plugin):
             _check_mirror(a, spec)
         elif a.old is None and spec.get('serviceAccountName') == DEFAULT:
             # It may be missing, and `mutate` has waited for the cache.
-            entry = self._cache.peek(f'/registry/serviceaccounts/{a.namespace}/{DEFAULT}')
+            entry = self._cache.peek(f'{ACCOUNTS}{a.namespace}/{DEFAULT}')
             _check_secrets(a, spec, entry.obj if entry is not None else {})
         else:
             _check_secrets(a, spec, await self._account(a, spec))
 
     async def _account(self, a: Attributes, spec: Obj) -> Obj:
-        """The pod's ServiceAccount; empty for a `default` account that does not exist yet."""
+        """The pod's ServiceAccount; empty for a `default` account that no controller makes."""
         name = spec.get('serviceAccountName')
         if not name:
             raise a.forbidden(f'no service account specified for pod {a.namespace}/{a.name}')
-        account = await look_up(self._cache, f'/registry/serviceaccounts/{a.namespace}/{name}')
-        if account is None and name != DEFAULT:
+        key = f'{ACCOUNTS}{a.namespace}/{name}'
+        account = await look_up(self._cache, key)
+        if account is None and name == DEFAULT:
+            if self._cache.peek(f'{ACCOUNTS}kube-system/{DEFAULT}') is None:
+                return {}
+            account = await self._awaited(key)
+        if account is None:
             why = f'error looking up service account {a.namespace}/{name}: serviceaccount "{name}" not found'
             raise a.forbidden(why)
-        return account or {}
+        return account
+
+    async def _awaited(self, key: str) -> Obj | None:
+        """The account, if it comes within DEFAULT_WAIT_S."""
+        watcher = self._cache.subscribe(ACCOUNTS, key, self._cache.revision, None)
+        try:
+            with contextlib.suppress(TimeoutError, WatchEnded):  # the cache has the answer in both cases
+                async with asyncio.timeout(DEFAULT_WAIT_S):
+                    while self._cache.peek(key) is None:
+                        await watcher.take()
+        finally:
+            self._cache.unsubscribe(ACCOUNTS, key, watcher)
+        return await look_up(self._cache, key)
 
     def _mount(self, spec: Obj) -> None:
         containers = [*(spec.get('initContainers') or ()), *(spec.get('containers') or ())]
