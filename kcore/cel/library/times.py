@@ -15,7 +15,7 @@ SECOND = 10**9
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _SECONDS = range(-62_135_596_800, 253_402_300_800)
 """The valid range of timestamps in Unix seconds: the years 1 to 9999."""
-_TIMESTAMP = re.compile(r'(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:[.,](\d+))?(Z|[+-]\d\d:(?:[0-5]\d|60))', re.ASCII)
+_TIMESTAMP = re.compile(r'(\d{4}-\d\d-\d\dT(?!24)\d\d:\d\d:\d\d)(?:[.,](\d+))?(Z|[+-]\d\d:(?:[0-5]\d|60))', re.ASCII)
 _OFFSET = re.compile(r'([+-]?)(\d{1,2}):(\d{2})')
 
 

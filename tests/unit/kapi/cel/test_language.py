@@ -72,7 +72,7 @@ def test_an_expression_type_checks_and_evaluates_to_true(source):
     ('9223372036854775807 + 1', 'integer overflow'), ('0u - 1u', 'unsigned integer overflow'),
     ('1 / 0', 'division by zero'), ('o.list[-1]', 'index out of bounds: -1'), ('o.nope || false', 'no such key: nope'),
     ('o.a.b + 1.0', 'no such overload'), ('o.?nope.value()', 'dereference'), ('[].min()', 'min called on empty list'),
-    ('duration(o.a.b)', 'type conversion error'),
+    ('duration(o.a.b)', 'type conversion error'), ("timestamp('2027-01-09T24:00:00Z')", 'type conversion error'),
     ("int('1_0')", 'type conversion error'), ("duration('2000000h') + duration('2000000h')", 'overflow'),
 ])  # fmt: skip
 def test_an_expression_fails_at_run_time_with_the_expected_error(source, why):
