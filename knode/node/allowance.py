@@ -4,7 +4,7 @@ import contextlib
 import os
 import sys
 from collections.abc import Callable, Iterator
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -40,8 +40,7 @@ class Allowance:
         self._lineages = hierarchies.lineages(machine, own)
         self._cpus = os.sched_getaffinity(0) if sys.platform == 'linux' else set(range(os.cpu_count() or 1))
         total = psutil.virtual_memory().total
-        memory_file = 'memory.max' if machine.unified else 'memory.limit_in_bytes'
-        self._memory = self._tightest('memory', lambda read: int(read(memory_file)), total)
+        self._memory = self._tightest('memory', partial(hierarchies.memory_limit, unified=machine.unified), total)
         self._cpu = self._tightest('cpu', self._quota_milli, len(self._cpus) * 1000)
         self._pids = list(self._limits('pids', lambda read: int(read('pids.max'))))
         self.memory_bytes: int = self._memory.amount if self._memory else total

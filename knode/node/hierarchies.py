@@ -64,6 +64,17 @@ def cpu_ns(read: Read, *, unified: bool) -> int:
     return _table(read('cpu.stat'))['usage_usec'] * 1000 if unified else int(read('cpuacct.usage'))
 
 
+def memory_limit(read: Read, *, unified: bool) -> int:
+    """A group's limit. Version 1 includes those of its ancestors, which a container cannot see.
+
+    Raises OSError, ValueError.
+    """
+    if unified:
+        return int(read('memory.max'))
+    own = int(read('memory.limit_in_bytes'))
+    return _table(read('memory.stat')).get('hierarchical_memory_limit', own)
+
+
 def memory_bytes(read: Read, *, unified: bool, without: Iterable[str]) -> int:
     """A group's memory without some rows of its `memory.stat`, named as in version 2. Raises OSError, ValueError."""
     used, prefix = ('memory.current', '') if unified else ('memory.usage_in_bytes', 'total_')

@@ -68,6 +68,11 @@ def test_without_a_lower_limit_they_are_those_of_the_machine(inside, unified, mo
     assert (allowed.memory_bytes, allowed.used_bytes(), allowed.cpu_milli) == (8 * GIB, 2 * GIB, 4000)
 
 
+def test_in_version_1_the_limit_of_a_group_that_a_container_cannot_see_counts(inside):
+    visible = UNLIMITED | {'memory.stat': f'cache 1\nhierarchical_memory_limit {4 * GIB}'}
+    assert inside(visible, visible, unified=False).memory_bytes == 4 * GIB
+
+
 @pytest.mark.parametrize(('inner', 'found'), [(2 * GIB, (GIB, 500)), (GIB, (GIB, 500)), (GIB // 2, (GIB // 2, 9))])
 def test_the_lowest_limit_counts_and_of_equal_ones_the_outer(inside, inner, found):
     allowed = inside(LIMITED[True], {'memory.max': inner, 'memory.current': 9, 'memory.stat': ''})
