@@ -28,6 +28,8 @@ __all__ = [
 ]
 
 FOR_EACH_USER = (
+    'test_no_container_reaches_a_marker',
+    'test_a_run_of_a_dockerfile_reaches_no_marker',
     'test_exec_finds_the_files_name_user_and_processes_of_the_container',
     'test_root_of_a_container_has_the_usual_capabilities_and_no_way_to_settings_or_devices',
     'test_a_restricted_security_context_holds_for_exec_too',
