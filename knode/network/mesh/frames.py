@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 
 from kcore.ip import IPV4, IPV6, family_of, ip_address, unmapped, unpack_address
+from knode.network.netns.aliases import Masqueraded
 from knode.network.proxy.model import Address
 
 HEAD = struct.Struct('>BII')
@@ -18,6 +19,8 @@ WINDOW_BYTES = 512 * 1024
 _OPEN = struct.Struct('>?4sH4s')
 _WIDE = struct.Struct('>16s16s')
 """The server and the client if either is IPv6. They follow an `_OPEN` whose addresses are zero."""
+_MASQUERADE = b'\1'
+"""The byte that follows the addresses if the client is `Masqueraded`."""
 
 
 class Kind(IntEnum):
@@ -56,19 +59,23 @@ class Open:
 
     def encode(self) -> bytes:
         ends = self.server[0], self.client
+        flag = _MASQUERADE if isinstance(self.client, Masqueraded) else b''
         if IPV6 in map(family_of, ends):
             wide = (IPV6.pack(ip if family_of(ip) is IPV6 else f'::ffff:{ip}') for ip in ends)
-            return _OPEN.pack(self.udp, b'', self.server[1], b'') + _WIDE.pack(*wide)
-        return _OPEN.pack(self.udp, IPV4.pack(self.server[0]), self.server[1], IPV4.pack(self.client))
+            return _OPEN.pack(self.udp, b'', self.server[1], b'') + _WIDE.pack(*wide) + flag
+        return _OPEN.pack(self.udp, IPV4.pack(self.server[0]), self.server[1], IPV4.pack(self.client)) + flag
 
     @staticmethod
     def decode(payload: bytes) -> Open:
         if len(payload) < _OPEN.size:
             raise BadFrame(f'a request of {len(payload)} bytes is too short')
         udp, server, port, client = _OPEN.unpack_from(payload)
-        if not any(server) and len(payload) >= _OPEN.size + _WIDE.size:
-            server, client = (unmapped(ip_address(ip)).packed for ip in _WIDE.unpack_from(payload, _OPEN.size))
-        return Open(udp, (unpack_address(server), port), unpack_address(client))
+        end = _OPEN.size
+        if not any(server) and len(payload) >= end + _WIDE.size:
+            server, client = (unmapped(ip_address(ip)).packed for ip in _WIDE.unpack_from(payload, end))
+            end += _WIDE.size
+        kind = Masqueraded if payload.startswith(_MASQUERADE, end) else str
+        return Open(udp, (unpack_address(server), port), kind(unpack_address(client)))
 
 
 class Reader:

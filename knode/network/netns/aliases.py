@@ -9,6 +9,7 @@ IPv6 has the same first bytes, which are reserved there too. An alias in f100::/
 
 Servers trust 127.0.0.0/8. So a pod sees the machine's programs, the ingress and the API server at the first address of
 its podCIDR, or at GATEWAY where that would be a loopback address or the pod's own.
+It sees a `Masqueraded` client there too.
 """
 
 from collections.abc import Iterable, Iterator
@@ -35,11 +36,20 @@ TABLE = 'aliases'
 CHAIN = 'translate'
 DISGUISE = 'disguise'
 PRIORITY = 100
+MASQUERADE_MARK = 0x4000
+"""The packet mark of a connection whose server must not see its client."""
+_MARKED = nft.marked(MASQUERADE_MARK)
 _ALIAS_BYTE = 241
 _PRIVATE_BYTE = 242
 _COMPONENTS = IPV4.range('241.255.255.0/24')
 _MEMBERS = nft.source_address(IPV4) + nft.masked(IPV4.pack('255.224.255.255')) + nft.equal(IPV4.pack('241.224.0.1'))
 """Matches the clients of a federation's other members that are no pods."""
+
+
+class Masqueraded(str):
+    """The address of a client that NetworkPolicies judge, but that its server sees as the node."""
+
+    __slots__ = ()
 
 
 def alias_of(client: str, family: Family) -> str:
@@ -99,13 +109,12 @@ def rules(private: Iterable[IPRange] = ()) -> Iterator[Message]:
     for pods in private:
         table = nft.Table(family_of(pods), 'private-aliases')
         yield from _table(table)
+        yield from _disguise(table, [_MARKED, nft.source_in(ALIASES[IPV6])] if table.family is IPV6 else [_MARKED])
         yield nft.rule(table, CHAIN, nft.source_in(PRIVATE[table.family]), _to_true_source(pods))
-        if table.family is IPV6:
-            yield from _disguise(table, [nft.source_in(ALIASES[IPV6])])
     table = nft.Table(IPV4, TABLE)
     yield from _table(table)
     to_private = nft.source_in(ALIASES[IPV4]) + nft.destination_in(IPV4_LOOPBACK, no=True)
-    outsiders = nft.source_in(MACHINE), nft.source_in(_COMPONENTS), _MEMBERS, to_private
+    outsiders = _MARKED, nft.source_in(MACHINE), nft.source_in(_COMPONENTS), _MEMBERS, to_private
     yield from _disguise(table, outsiders, nft.destination_in(IPV4_LOOPBACK))
     yield nft.rule(table, CHAIN, nft.source_in(ALIASES[IPV4]), _to_true_source(IPV4_LOOPBACK))
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from kcore.ip import IPRange, family_of, ip_range
 from knode.network.netns import nft
+from knode.network.netns.aliases import MASQUERADE_MARK
 from knode.network.netns.netlink import Message, Netlink
 
 Address = tuple[str, int]
@@ -27,6 +28,7 @@ class KernelRoute(NamedTuple):
 
     namespace: str
     backends: Sequence[Address]
+    masquerades: bool = False
 
 
 NOWHERE = KernelRoute('', ())
@@ -81,7 +83,7 @@ class Dnat:
             counts[route.namespace] += len(route.backends)
             if route != before:
                 changed[frontend] = route
-                messages += self._change(frontend, before.backends, route.backends)
+                messages += self._change(frontend, before.backends, route)
         if messages:
             nft.commit(self._netlink, *messages)
         self._replacement = []
@@ -91,10 +93,10 @@ class Dnat:
             if route is NOWHERE:
                 del self._routes[frontend]
 
-    def _change(self, frontend: Address, before: Sequence[Address], wanted: Sequence[Address]) -> Iterator[Message]:
+    def _change(self, frontend: Address, before: Sequence[Address], wanted: KernelRoute) -> Iterator[Message]:
         table = self._table
         chain = f'{frontend[0]}:{frontend[1]}'
-        if not wanted:
+        if not wanted.backends:
             yield from (nft.no_destination(table, MAP, frontend), nft.no_chain(table, chain))
         elif before:
             yield nft.no_rules(table, chain)
@@ -102,8 +104,11 @@ class Dnat:
             yield from (nft.chain(table, chain), nft.destination(table, MAP, frontend, chain))
         yield from self._rules(chain, wanted)
 
-    def _rules(self, chain: str, backends: Sequence[Address]) -> Iterator[Message]:
+    def _rules(self, chain: str, route: KernelRoute) -> Iterator[Message]:
+        backends = route.backends
         for ip, _ in backends:  # a pod drops packets that come from its own address: the agent relays for backends
             yield nft.rule(self._table, chain, nft.source_in(ip_range(ip)), nft.accept())
+        if route.masquerades:
+            yield nft.rule(self._table, chain, nft.set_mark(MASQUERADE_MARK))
         for n, backend in enumerate(backends):
             yield nft.rule(self._table, chain, nft.one_in(len(backends) - n), nft.dnat(*backend))

@@ -56,10 +56,12 @@ class Pod:
         self.listening.close()
 
 
-def _bind_source(kind: socket.SocketKind, source: str, then: Then, sock: socket.socket | None) -> None:
+def _bind_source(kind: socket.SocketKind, client: str, source: str, then: Then, sock: socket.socket | None) -> None:
     if sock is not None:
         if kind == socket.SOCK_STREAM:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if isinstance(client, aliases.Masqueraded):
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, aliases.MASQUERADE_MARK)
         sock.setsockopt(socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1)
         sock.bind((source, 0))
     then(sock)
@@ -267,7 +269,7 @@ class PodNetworks:
         client: the source for NetworkPolicies; empty means the node. See `aliases` for the address that the pod sees.
         """
         source = aliases.source_for(client, pod, client_is_pod=self.has(client), private=self.node is not None)
-        self._pools[family_of(pod), kind].take(partial(_bind_source, kind, source, then))
+        self._pools[family_of(pod), kind].take(partial(_bind_source, kind, client, source, then))
 
     def between(self, server: tuple[str, int], client: tuple[str, int], then: Then) -> None:
         """Call `then` with a UDP socket that has a non-pod server's address and is connected to a pod, or with None."""

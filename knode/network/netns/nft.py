@@ -230,6 +230,15 @@ def meta(key: Meta) -> bytes:
     return _expression('meta', _number(1, REGISTER), _number(2, key))
 
 
+def marked(mark: int) -> bytes:
+    """Matches packets with this mark."""
+    return meta(Meta.MARK) + equal(struct.pack('=I', mark))
+
+
+def set_mark(mark: int) -> bytes:
+    return constant(struct.pack('=I', mark)) + _expression('meta', _number(2, Meta.MARK), _number(3, REGISTER))
+
+
 def payload(header: Header, offset: int, length: int, register: int = REGISTER) -> bytes:
     return _expression('payload', _number(1, register), _number(2, header), _number(3, offset), _number(4, length))
 

@@ -82,12 +82,11 @@ def _table(pods: IPRange, number: int, udp_port: int, features: Features, *, mes
     yield from (nft.table(table), nft.no_table(table), nft.table(table))
     yield nft.base_chain(table, 'ask', nft.Hook.PREROUTING, ASK_PRIORITY)
     yield nft.base_chain(table, 'take', nft.Hook.PREROUTING, TAKE_PRIORITY)
-    unmarked = nft.meta(nft.Meta.MARK) + nft.equal(bytes(4))
     for traffic, local in _taken(pods, features.to_local(), meshed=meshed):
         tcp = traffic + nft.first_of_tcp() + local
         udp = traffic + nft.protocol(socket.IPPROTO_UDP)
         yield nft.rule(table, 'ask', tcp, nft.plain_tcp(table.family), nft.queue(number))
-        yield nft.rule(table, 'take', tcp, unmarked, nft.tproxy(table.family, number))
+        yield nft.rule(table, 'take', tcp, nft.marked(0), nft.tproxy(table.family, number))
         yield nft.rule(table, 'take', udp, features.to_socket(), nft.accept())
         yield nft.rule(table, 'take', udp, local, nft.tproxy(table.family, udp_port))
 

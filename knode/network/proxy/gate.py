@@ -128,7 +128,7 @@ class Gate:
             return
         work.connections += 1
         self._held.add((packet.client, packet.server), client)
-        Dial(client, order, work, partial(self._open, packet), CONNECT_S)
+        Dial(route.source(client), order, work, partial(self._open, packet), CONNECT_S)
 
     def _open(self, packet: Packet, server_end: End | None, _backend: Backend) -> None:
         ends = packet.client, packet.server

@@ -70,6 +70,8 @@ class Target:
     """
     for_pods: tuple[Backend, ...] = ()
     """The backends for this node's pods, if `backends` has only the local ones (externalTrafficPolicy Local)."""
+    masquerades: bool = False
+    """Whether a backend sees each client as its node (externalTrafficPolicy Cluster)."""
 
     @property
     def depends_on_client(self) -> bool:

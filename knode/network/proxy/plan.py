@@ -259,7 +259,7 @@ class _Planner:
         return found + [(ip, port, outside, False) for ip in self._external if family_of(ip) is family]
 
     def _routes(self, entry: Obj, family: Family, offered: Offered) -> tuple[Target, Target, Target]:
-        """A port's three targets: from its ClusterIP, from outside, and without a traffic policy."""
+        """A port's three targets: from its ClusterIP, from outside, and from outside to all backends."""
         spec = self._spec
         facts = self._facts
         key = self._key
@@ -284,6 +284,8 @@ class _Planner:
             outside = replace(shared, backends=on_each_node(local), for_pods=backends)
             # Terminating endpoints serve, but do not count: a load balancer shall turn away before they have ended.
             self._local.update(e.ip for e, _ in local if e.ready and family is self._of_machine)
+        else:
+            outside = shared = replace(shared, masquerades=True)
         if key == API_SERVICE:
             inside = replace(inside, backends=tuple(map(self._to_api, inside.backends)))
         return inside, outside, shared

@@ -160,5 +160,7 @@ class PodSide:
         if route is None or route.target.depends_on_client:
             return NOWHERE
         target = route.target
-        routed = all(family_of(b.ip) is family and self.networks.routes(b.ip) for b in target.backends)
-        return KernelRoute(namespace_in(target.service), [b.address for b in target.backends]) if routed else NOWHERE
+        reaches = self.networks.has if target.masquerades else self.networks.routes  # a mark stays on its machine
+        if not all(family_of(b.ip) is family and reaches(b.ip) for b in target.backends):
+            return NOWHERE
+        return KernelRoute(namespace_in(target.service), [b.address for b in target.backends], target.masquerades)

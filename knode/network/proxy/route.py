@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from knode.network.netns.aliases import Masqueraded
 from knode.network.proxy.choice import Choice
 from knode.network.proxy.model import Backend, Target
 from knode.network.proxy.plan import API_SERVICE, DNS_SERVICE, near, on_node_of
@@ -25,6 +26,10 @@ class Route:
     def forbids(self, client: str) -> bool:
         """Whether the client's policies allow none of the backends."""
         return self.permits is not None and not any(self.permits(client, b) for b in self.target.backends)
+
+    def source(self, client: str) -> str:
+        """The client for which a backend is dialled."""
+        return Masqueraded(client) if self.target.masquerades else client
 
     def order(self, client: str, work: Work) -> list[Backend]:
         """The backends to try for this client, in order; empty if the client is refused.

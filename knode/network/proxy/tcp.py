@@ -97,4 +97,4 @@ def join(sock: socket.socket, client: str, route: Route, work: Work) -> None:
             return
         Relay(SocketEnd(sock, work), end, client, work)
 
-    Dial(client, order, work, answered, CONNECT_S)
+    Dial(route.source(client), order, work, answered, CONNECT_S)

@@ -89,7 +89,7 @@ class UdpPort:
         route = self._route
         work = self._work
         order = route.order(work.shown(client[0]), work) if self._make_capacity(client[0]) else []
-        flow = Flow(self, client, order, work) if order else None
+        flow = Flow(self, (route.source(client[0]), client[1]), order, work) if order else None
         if flow is None or flow.closed:
             work.refused += 1
             return None

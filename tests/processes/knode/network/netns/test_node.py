@@ -14,6 +14,8 @@ from kcore.contracts.balancer import INGRESS_CLIENT
 from kcore.env import Env
 from kcore.ip import IPV4
 from kcore.tasks import start_detached, stop
+from knode.network.netns.aliases import Masqueraded
+from knode.network.netns.dnat import Dnat
 from knode.network.netns.networks import PodNetworks
 from knode.network.netns.node import PrivateNetworkSettings
 from knode.network.netns.router import GATEWAY
@@ -90,6 +92,34 @@ async def test_the_agent_listens_in_the_nodes_network_and_dials_no_private_addre
         assert work.carrier_to(unused) is not None
         with pytest.raises(OSError, match=str(errno.ECONNREFUSED)):
             await a.do('connect', 'it', unused, 80)
+    for relay in [*work.relays]:
+        relay.abort()
+    gate.close()
+    ports.close()
+
+
+@pytest.mark.parametrize('affinity_s', [0, 60], ids=['by the kernel', 'by the agent'])
+async def test_a_server_sees_its_node_in_place_of_a_masqueraded_client(agent, pod, affinity_s):
+    networks = await agent()
+    a, b = [await pod(networks, address) for address in (A, B)]
+    await b.do('listen', 'web', '0.0.0.0', 80)
+    for client in (A, '192.0.2.1'):
+        assert await seen(networks, b, Masqueraded(client)) == NODE
+    work = Work(Env.real(), lambda: 24, networks)
+    ports = Ports(work, lambda *_: None)
+    pods = IPv4Network('10.0.0.0/24')
+    gate = Gate(await networks.outlet(pods), networks.between, ports.route, work)
+    side = PodSide(Env.real(), networks, None, str)
+    with await networks.netfilter() as sock:
+        dnat = Dnat(sock, pods)
+        for address, masquerades, wanted in (('10.96.0.8', True, NODE), ('10.96.0.9', False, A)):
+            target = Target('s', 's', (Backend(B, 80),), affinity_s, masquerades=masquerades)
+            frontend = Frontend('TCP', address, 80)
+            ports.set('s', Plan({frontend: target}, {}))
+            dnat.update({(address, 80): side._for_kernel(ports.route(frontend), IPV4)})
+            found, _ = await asyncio.gather(b.do('accept', 'web', 'hi'), a.do('connect', address, address, 80))
+            assert found[0] == wanted
+    assert bool([*work.relays]) == bool(affinity_s)
     for relay in [*work.relays]:
         relay.abort()
     gate.close()

@@ -100,7 +100,9 @@ def test_a_node_port_is_served_at_the_nodes_own_address_and_with_policy_local_le
     node_port = Frontend('TCP', '127.128.0.1', 30080)
     made = plan(service(type='NodePort', ports=ports), slices, FACTS)
     assert led(made, node_port) == led(made) == ['127.64.1.2', '127.64.2.3']
+    assert [frontend for frontend, target in made.targets.items() if target.masquerades] == [node_port]
     made = plan(service(type='NodePort', ports=ports, externalTrafficPolicy='Local'), slices, FACTS)
+    assert not any(target.masquerades for target in made.targets.values())
     assert (led(made, node_port), led(made)) == (['127.64.1.2'], ['127.64.1.2', '127.64.2.3'])
     made = plan(service(type='ClusterIP', ports=ports), slices, FACTS)
     assert node_port not in made.targets
