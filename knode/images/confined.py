@@ -4,8 +4,13 @@ It runs as an image does, in a root of its own. Its one layer is nearly empty, a
 libraries are mounted into it read-only.
 """
 
+import ctypes.util
+import functools
 import os
+import re
+import subprocess
 import sys
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 
@@ -38,7 +43,33 @@ def visible_machine_paths() -> list[str]:
     libraries = (
         f'{prefix}/{name}' for prefix in {sys.base_prefix, Path(PYTHON).parents[1]} for name in ('lib', 'lib64')
     )
-    return sorted(filter(os.path.exists, {*_SYSTEM, *libraries, PYTHON, str(Path(__file__).parents[1])}))
+    usual = [*filter(os.path.exists, {*_SYSTEM, *libraries, PYTHON, str(Path(__file__).parents[1])})]
+    # The Pythons of Homebrew and Nix have their ELF loader and some libraries outside their prefix.
+    if not _beyond(usual, (file for file in ctypes.util.dllist() if '-packages/' not in file)):
+        return sorted(usual)
+    modules = next((path for path in sys.path if path.endswith('/lib-dynload') and os.path.isdir(path)), '')
+    return sorted({*usual, *_beyond(usual, _linked_files(PYTHON, modules))})
+
+
+@functools.cache
+def _linked_files(program: str, modules: str) -> tuple[str, ...]:
+    """The ELF loader and the shared libraries of a program, and of the extension modules in a directory.
+
+    glibc's loader lists them instead of running the program (ld.so(8)). With another, Python only prints its version.
+    """
+    # LD_PRELOAD cannot have a path with a space.
+    preloaded = ':'.join(f'./{file.name}' for file in sorted(Path(modules).glob('*.so'))) if modules else ''
+    variables = {'LD_TRACE_LOADED_OBJECTS': '1', 'LD_PRELOAD': preloaded}
+    done = subprocess.run([program, '-V'], cwd=modules or '/', env=variables, capture_output=True, check=False)  # noqa: S603 — our own interpreter
+    lines = re.findall(r'^\t(.+) \(0x[0-9a-f]+\)$', os.fsdecode(done.stdout), re.MULTILINE)
+    return tuple(path for line in lines for path in line.split(' => '))
+
+
+def _beyond(mounted: list[str], files: Iterable[str]) -> set[str]:
+    """The further paths to mount so that these files are found. A link in a mounted directory may lead out of it."""
+    prefixes = tuple(f'{path}/' for path in mounted)
+    found = {os.path.realpath(file) if file.startswith(prefixes) else file for file in map(os.path.normpath, files)}
+    return {path for path in found if os.path.isabs(path) and not path.startswith(prefixes) and os.path.isfile(path)}
 
 
 def confine_stand_in(image: Image, layer: Path, disk: Disk) -> Image:
