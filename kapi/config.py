@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 
 from kapi import addons as manifests
 from kcore.contracts.pace import PACE_HELP, PaceName
-from kcore.contracts.programs import MachinePrograms
+from kcore.contracts.programs import ALLOW_BY_FLAG, MachinePrograms
 from kcore.ip import ip_ranges, join_ranges
 from kcore.settings import Address, Config, Field, Networks, relation
 from kcore.validation import CheckedBy
@@ -148,7 +148,10 @@ class ApiConfig(Config):
     )
     release_file: Path | None = Field(None, description='File through which kctl reads and changes these three.')
     machine_programs: MachinePrograms = Field(
-        'allow', description='Whether pods may have host:, py:// and venv: images.'
+        'allow', description='Whether pods may have host:, py:// and venv: images. Each node decides for itself too.'
+    )
+    machine_programs_remedy: str = Field(
+        ALLOW_BY_FLAG.format(component='API server'), description='How to allow such images, as their refusal says it.'
     )
     pace: PaceName = Field('kubeling', description=PACE_HELP)
     addons: bool = Field(False, description='Install the built-in add-ons, such as the default StorageClass.')

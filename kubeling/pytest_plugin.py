@@ -97,6 +97,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         '--kubeling-control-plane', choices=('kubeling', 'upstream'), help='Control plane of the fixture local_cluster.'
     )
     group.addoption('--kubeling-pace', choices=('kubeling', 'kubernetes'), help='Default pace of all new clusters.')
+    group.addoption(
+        '--kubeling-machine-programs', choices=('allow', 'refuse'), help='Whether real pods may run host programs.'
+    )
     group.addoption('--kubeling-from', metavar='FILE', help='Start the fixtures from a file of `kctl cluster save`.')
     group.addoption('--kubeling-trust', action='store_true', help='Let the pods of that file reach this machine.')
     group.addoption(
@@ -123,11 +126,12 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line('markers', f'{_OWN_CLUSTER}: the test may also reach the clusters of your own kubeconfig')
     SEEDS.choose(config.getoption('kubeling_seed'))
     SEEDS.start = config.getoption('kubeling_start')
-    pace = config.getoption('kubeling_pace')
-    if pace:  # the variable also reaches the clusters that a test starts by itself
-        patch = pytest.MonkeyPatch()
-        patch.setenv('KUBELING_PACE', pace)
-        config.add_cleanup(patch.undo)
+    for option in ('kubeling_pace', 'kubeling_machine_programs'):
+        value = config.getoption(option)
+        if value:  # the variable also reaches the clusters that a test starts by itself
+            patch = pytest.MonkeyPatch()
+            patch.setenv(option.upper(), value)
+            config.add_cleanup(patch.undo)
     if _NEW_ENOUGH:
         config.pluginmanager.register(pytest_gaps.GapPlugin(config))
         config.stash[_FIRST_ENVIRONMENT] = {name: os.environ[name] for name in _SELECTING if name in os.environ}
@@ -469,7 +473,7 @@ def pytest_runtest_makereport(
             start = SEEDS.start.isoformat().replace('+00:00', 'Z')
             title = f'{title}, start {start}'
             words = [*words, f'--kubeling-start={start}']
-        for name in ('pods', 'pod-network', 'pace', 'from'):
+        for name in ('pods', 'pod-network', 'pace', 'machine-programs', 'from'):
             value = item.config.getoption(f'--kubeling-{name}')
             if value:
                 words.append(f'--kubeling-{name}={value}')

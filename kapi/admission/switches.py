@@ -49,6 +49,7 @@ class PluginSwitches:
     modules: tuple[str, ...] = ()
     """Python modules with plugins of the operator's own."""
     machine_programs: MachinePrograms = 'allow'
+    machine_programs_remedy: str = ''
 
     def chosen(self, plugins: Sequence[Plugin], gates: Gates) -> list[Plugin]:
         """The enabled ones of `plugins`. Raises BadSetting for a name that is unknown, or in both lists."""

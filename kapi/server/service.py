@@ -218,6 +218,7 @@ class ApiServer(Services):
             config.disable_admission_plugins,
             config.admission_modules,
             config.machine_programs,
+            config.machine_programs_remedy,
         )
         return plugins.chain(needs, switches)
 

@@ -46,6 +46,9 @@ _KINDS = (
         'Set the fields that the message names.',
     ),
     (
+        r'runs no programs of the machine\. (.+)', 'HostProgram', 'its image is a program of the machine', '{0}.',
+    ),
+    (
         r'serviceaccount "([^"]+)" not found', 'MissingServiceAccount', 'the ServiceAccount {0} does not exist',
         'Create it with `kctl create serviceaccount {0} -n {namespace}`, or correct serviceAccountName.',
     ),

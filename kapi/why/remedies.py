@@ -44,6 +44,7 @@ EXECS: Remedies = (
 """The remedies for the line that a container logs if its program was found, but could not be executed."""
 
 STARTS: Remedies = (
+    (r'runs no programs of the machine\. (.+)', '{0}.'),
     (r'\(terminationMessagePath\)', 'Choose a terminationMessagePath outside the volumes, or leave it out.'),
     (r'memory limit too low', 'Raise resources.limits.memory. Check its unit: `Mi` is mebibytes, `m` is millibytes.'),
     (

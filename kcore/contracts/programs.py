@@ -13,7 +13,12 @@ StandInWrites = Literal['layer', 'machine']
 MachinePrograms = Literal['allow', 'refuse']
 SCHEMES = ('host:', 'py://', 'venv:')
 HELLO = 'py://knode.images.hello:main'
-"""The example's image. It is part of Kubeling, so a node can run it without the machine's files, as a stand-in."""
+"""The example's image. A node that refuses programs of the machine runs it as it runs a confined stand-in.
+
+Whatever the pod makes of it, by a command or a variable, then gets no more than a container of any image.
+"""
+ALLOW_BY_FLAG = 'start the {component} with --machine-programs allow'
+"""How the owner allows programs of the machine in a component that no `kctl` has started."""
 POD_NETWORK_ANNOTATION = 'kubeling.dev/network'
 """Annotation by which a pod overrides the node's `--pod-network`."""
 ENFORCE_LABEL = 'pod-security.kubernetes.io/enforce'
@@ -27,6 +32,24 @@ Only a server with a PodSecurityConfiguration sends it. Otherwise the label deci
 def labelled_level(namespace: Obj) -> str:
     """The Pod Security level that a namespace's label names."""
     return labels_of(namespace).get(ENFORCE_LABEL) or 'privileged'
+
+
+def programs_by_default(stand_in_files: str, stand_in_writes: str) -> MachinePrograms:
+    """The `--machine-programs` of a new local cluster or a node, if the owner has given none.
+
+    A stand-in with the machine's files is a program of the machine, so an owner who asks for one allows these.
+    """
+    return 'allow' if has_unconfined_stand_ins(stand_in_files, stand_in_writes) else 'refuse'
+
+
+def has_unconfined_stand_ins(stand_in_files: str, stand_in_writes: str) -> bool:
+    """Whether these settings ask for stand-ins that see the machine's files."""
+    return 'machine' in {stand_in_files, stand_in_writes}
+
+
+def programs_refusal(refuser: str, remedy: str) -> str:
+    """The end of the message for a refused program of the machine. refuser: `cluster` or `node`."""
+    return f'this {refuser} runs no programs of the machine. Use a container image, or to allow them, {remedy}'
 
 
 def is_machine_program(image: str) -> bool:

@@ -15,6 +15,7 @@ from kclient import kubeconfig
 from kclient.api import Client
 from kclient.metrics import RequestMetrics
 from kcore import gitignore, tasks
+from kcore.contracts.programs import programs_refusal
 from kcore.env import Env
 from kcore.ip import ip_ranges
 from kcore.process import Ready, Run
@@ -41,7 +42,7 @@ from knode.pods.metrics import KubeletMetrics
 from knode.pods.stats.network import addresses_with_sockets
 from knode.runtime import delegation
 from knode.runtime.cgroups import Cgroups
-from knode.runtime.choice import SandboxChoice, choose_for_node
+from knode.runtime.choice import SandboxChoice, choose_sandbox
 from knode.runtime.driver import DEFAULT_DRIVER
 from knode.runtime.process import ProcessDriver
 from knode.runtime.registry import make_drivers
@@ -81,7 +82,7 @@ async def run(config: NodeConfig, env: Env, ready: Ready) -> None:
 async def _choose_sandbox(config: NodeConfig, env: Env) -> SandboxChoice:
     """The sandbox of an agent with these settings. Raises BadSetting."""
     store = config.layer_store  # a node without registries needs it too, for loaded and built images
-    trial = start_detached('trial', env.disk.offload(choose_for_node, config.sandbox, store, config.machine_programs))
+    trial = start_detached('trial', env.disk.offload(choose_sandbox, config.sandbox, store))
     try:
         return await tasks.shielded(trial)
     except asyncio.CancelledError:
@@ -178,6 +179,7 @@ def _this_machine(config: NodeConfig, env: Env, client: Client) -> Platform:
         root_class = TracedNodeRoot if config.is_traced else NodeRoot
         root = root_class(config, env, driver.run_in_root, machine_id=machine.machine_id, logs=logs.root)
     images = open_images(config, env, networks.node if networks else None)
+    venv_refusal = programs_refusal('node', config.machine_programs_remedy) if config.programs == 'refuse' else ''
     return Platform(
         machine,
         drivers,
@@ -188,5 +190,5 @@ def _this_machine(config: NodeConfig, env: Env, client: Client) -> Platform:
         node_root=root,
         networks=networks,
         address_map=address_map,
-        image_routes=lambda in_use: ImageHandlers(images, in_use).routes(),
+        image_routes=lambda in_use: ImageHandlers(images, in_use, venv_refusal).routes(),
     )

@@ -58,17 +58,19 @@ class Upload(BaseModel):
 class ImageHandlers:
     """The HTTP handlers of the `/images` routes."""
 
-    def __init__(self, store: ImageStore, in_use: InUse) -> None:
+    def __init__(self, store: ImageStore, in_use: InUse, venv_refusal: str = '') -> None:
+        """venv_refusal: why this node builds no `venv:` image, for which pip runs on the machine; empty if it does."""
         assert store.registry is not None
         self._store = store
         self._registry = store.registry
         self._in_use = in_use
+        self._venv_refusal = venv_refusal
 
     def routes(self) -> list[web.RouteDef]:
         return [
             web.get('/images', self._list),
             web.delete('/images', _checked(self._remove)),
-            web.post('/images/pull', self._pull),
+            web.post('/images/pull', _checked(self._pull)),
             web.post('/images/missing', _checked(self._missing)),
             web.post('/images/load', _checked(self._load)),
             *self._registry_routes(),
@@ -123,7 +125,10 @@ class ImageHandlers:
         raise NotFoundError(f'image "{name}" not found')
 
     async def _pull(self, request: web.Request) -> web.StreamResponse:
-        pull = self._store.pull(request.query.get('image', ''), stand_in=False)
+        name = request.query.get('image', '')
+        if self._venv_refusal and name.startswith(VENV_SCHEME):
+            raise ImageError(f'image "{name}" is refused: {self._venv_refusal}')
+        pull = self._store.pull(name, stand_in=False)
         try:
             return await _report(request, pull.task, pull.status)
         finally:

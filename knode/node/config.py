@@ -8,7 +8,7 @@ from kcore.contracts import nodemounts
 from kcore.contracts.clusterdns import CLUSTER_DOMAIN
 from kcore.contracts.pace import MOUNTED_CHANGE, PACE_HELP, PaceName
 from kcore.contracts.private import CLUSTER_CIDR, SERVICE_CIDR, PublishedPort, check_ranges
-from kcore.contracts.programs import MachinePrograms, StandInFiles, StandInWrites
+from kcore.contracts.programs import ALLOW_BY_FLAG, MachinePrograms, StandInFiles, StandInWrites, programs_by_default
 from kcore.ip import IPV6, families_of
 from kcore.meta import quantity
 from kcore.settings import Address, Config, Field, IpAddress, relation
@@ -109,7 +109,12 @@ class NodeConfig(Config):
         description='Run traced containers, which are not isolated, also in baseline and restricted namespaces.',
     )
     machine_programs: MachinePrograms = Field(
-        'allow', description="Whether host:, py:// and venv: images run, and stand-ins may see the machine's files."
+        'refuse',
+        description="Whether host:, py:// and venv: images run, and stand-ins may see the machine's files. "
+        'A value machine of the two settings of stand-ins makes allow the default.',
+    )
+    machine_programs_remedy: str = Field(
+        ALLOW_BY_FLAG.format(component='node agent'), description='How to allow such images, as their refusal says it.'
     )
     stand_in_files: StandInFiles = Field(
         'own', description="Which files stand-ins see: their own and the machine's programs, or all of the machine's."
@@ -312,6 +317,13 @@ class NodeConfig(Config):
     def _node_mounts(self) -> None:
         if [nodemounts.parse(text) for text in self.node_mounts] and self.pod_network != 'private':
             raise ValueError('node_mounts needs pod_network private; otherwise a hostPath is a path of the machine')
+
+    @property
+    def programs(self) -> MachinePrograms:
+        """`machine_programs`, with the default that follows from the settings of stand-ins."""
+        if 'machine_programs' in self.model_fields_set:
+            return self.machine_programs
+        return programs_by_default(self.stand_in_files, self.stand_in_writes)
 
     @property
     def volume_store(self) -> Path:

@@ -15,7 +15,14 @@ import structlog
 from yarl import URL
 
 from kclient.errors import ClientError
-from kcore.contracts.programs import ENFORCE_LABEL, is_machine_program, is_stand_in, needs_machine
+from kcore.contracts.programs import (
+    ENFORCE_LABEL,
+    has_unconfined_stand_ins,
+    is_machine_program,
+    is_stand_in,
+    needs_machine,
+    programs_refusal,
+)
 from kcore.meta.objects import Obj
 from knode.images.catalogue import Image
 from knode.images.confined import confine_stand_in, visible_machine_paths
@@ -71,10 +78,8 @@ class Confinement:
         """
         state = self._state
         if self._programs_refused and needs_machine(reference):
-            raise ContainerConfigError(
-                f'image "{reference}" is a program of the machine, and this node runs none '
-                '(--machine-programs refuse); use a container image'
-            )
+            refusal = programs_refusal('node', self._host.machine_programs_remedy)
+            raise ContainerConfigError(f'image "{reference}" is refused: {refusal}')
         if not state.confined:
             return
         if is_machine_program(reference):
@@ -131,7 +136,7 @@ class Confinement:
         can = self._state.driver.capabilities
         own_users = state.pod['spec'].get('hostUsers') is False and not is_machine_program(image.reference)
         is_required = state.confined or self._programs_refused or own_users
-        is_asked = 'machine' in {self._host.stand_in_files, self._host.stand_in_writes}
+        is_asked = has_unconfined_stand_ins(self._host.stand_in_files, self._host.stand_in_writes)
         by_default = is_stand_in(image.id) and not is_asked
         if image.layers or can.simulated or not (is_required or by_default):
             return image
@@ -142,7 +147,7 @@ class Confinement:
         refusal = registry.refusal if registry else None
         why = refusal if can.has_mounts else 'this node has no mount namespaces'
         if why:
-            allow = '' if is_required else '. To allow that, start the cluster with --stand-in-files machine'
+            allow = '' if state.confined or own_users else f'. To allow that, {self._how_to_unconfine(image)}'
             raise RunError(f'{problem}: {why} (`kctl cluster status` shows the remedy){allow}')
         seen = [
             path for path in visible_machine_paths() if state.paths.root.resolve().is_relative_to(Path(path).resolve())
@@ -153,6 +158,13 @@ class Confinement:
             return confine_stand_in(image, state.paths.root / 'stand-in', self._host.env.disk)
         except OSError as e:
             raise RunError(os_text(e)) from e
+
+    def _how_to_unconfine(self, image: Image) -> str:
+        """What the owner does so that a stand-in, or the example, may run with the machine's files."""
+        steps = ['start the cluster with --stand-in-files machine'] if is_stand_in(image.id) else []
+        if self._programs_refused:
+            steps.append(self._host.machine_programs_remedy)
+        return ', and '.join(steps)
 
     def _refusal(self, problem: str, remedy: str) -> ContainerConfigError:
         namespace = self._state.pod['metadata']['namespace']

@@ -141,6 +141,7 @@ class NodeServices:
     pod_network: Network = 'auto'
     node_network: NodeNetwork | None = None
     machine_programs: MachinePrograms = 'allow'
+    machine_programs_remedy: str = ''
     stand_in_files: StandInFiles = 'own'
     stand_in_writes: StandInWrites = 'layer'
     trust_traced_pods: bool = False

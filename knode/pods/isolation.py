@@ -5,12 +5,13 @@ Source: pkg/kubelet/sysctl/{safe_sysctls,allowlist}.go.
 
 from typing import Literal
 
-from kcore.contracts.programs import POD_NETWORK_ANNOTATION, is_machine_program
+from kcore.contracts.programs import POD_NETWORK_ANNOTATION, MachinePrograms, is_machine_program
 from kcore.features import ungated
 from kcore.features.gates import Gates
 from kcore.meta.objects import Obj
 from knode.node.errors import ShimError
 from knode.pods.model import PodFailure, containers_of
+from knode.pods.static.manifest import is_static
 
 Network = Literal['auto', 'own', 'host', 'private']
 SAFE_SYSCTLS = frozenset({
@@ -22,13 +23,18 @@ SAFE_SYSCTLS = frozenset({
 LATER_SYSCTLS = frozenset({'net.ipv4.tcp_notsent_lowat', 'net.ipv4.tcp_slow_start_after_idle'})
 
 
-def _has_host_program(pod: Obj) -> bool:
-    """Whether the pod runs a program of the machine. Such programs talk to others by localhost and System V IPC."""
+def _has_host_program(pod: Obj, programs: MachinePrograms) -> bool:
+    """Whether the pod runs a program of the machine. Such programs talk to others by localhost and System V IPC.
+
+    On a node that refuses them, the name of such an image, even the example's, gives a pod nothing of the machine.
+    """
+    if programs == 'refuse' and not is_static(pod):
+        return False
     images = (c['image'] for c, kind in containers_of(pod['spec']) if kind != 'ephemeral')
     return any(is_machine_program(image) for image in images)
 
 
-def wants_own_network(pod: Obj, default: Network) -> bool:
+def wants_own_network(pod: Obj, default: Network, programs: MachinePrograms) -> bool:
     """Whether the pod is to leave the machine's network. Raises ShimError for a wrong annotation.
 
     On a private node every pod does, and `hostNetwork` means the node's namespace.
@@ -44,11 +50,12 @@ def wants_own_network(pod: Obj, default: Network) -> bool:
                 f"with --pod-network private no pod gets the machine's network: remove {POD_NETWORK_ANNOTATION}=host"
             )
         return True
-    return not pod['spec'].get('hostNetwork') and (not _has_host_program(pod) if wanted == 'auto' else wanted == 'own')
+    is_wanted = not _has_host_program(pod, programs) if wanted == 'auto' else wanted == 'own'
+    return is_wanted and not pod['spec'].get('hostNetwork')
 
 
-def wants_own_ipc(pod: Obj) -> bool:
-    return not pod['spec'].get('hostIPC') and not _has_host_program(pod)
+def wants_own_ipc(pod: Obj, programs: MachinePrograms) -> bool:
+    return not pod['spec'].get('hostIPC') and not _has_host_program(pod, programs)
 
 
 def sysctls(pod: Obj) -> dict[str, str]:

@@ -117,7 +117,7 @@ class Sandboxes:
         pod = state.pod
         can = state.driver.capabilities
         meta = pod['metadata']
-        own_network = isolation.wants_own_network(pod, self._host.pod_network)
+        own_network = isolation.wants_own_network(pod, self._host.pod_network, self._host.machine_programs)
         why = can.refusals.get('network')
         if own_network and why:
             self._emit('Warning', 'SharedNetwork', f'The pod shares the network and the ports of the machine: {why}')
@@ -136,7 +136,7 @@ class Sandboxes:
             memory,
             hostname=etc.hostname(pod, own_network=own_network, domain=self._host.cluster_domain),
             host_pids=bool(pod['spec'].get('hostPID')),
-            host_ipc=not isolation.wants_own_ipc(pod),
+            host_ipc=not isolation.wants_own_ipc(pod, self._host.machine_programs),
             address=state.address,
             own_network=own_network and can.isolates_network,
             sysctls=sysctls,

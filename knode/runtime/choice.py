@@ -58,11 +58,6 @@ def choose_sandbox(setting: SandboxSetting, directory: Path | None) -> SandboxCh
     return SandboxChoice(SandboxKind.NAMESPACES, refusal)
 
 
-def choose_for_node(setting: SandboxSetting, directory: Path | None, machine_programs: str) -> SandboxChoice:
-    """The sandbox of a node. One that keeps pods from its machine traces only on demand. See `choose_sandbox`."""
-    return choose_sandbox('namespaces' if setting == 'auto' and machine_programs == 'refuse' else setting, directory)
-
-
 def namespace_refusal(directory: Path | None) -> ImageRefusal | None:
     """Why no pod would start in namespaces; None if one does. See `choose_sandbox`."""
     ids = userns.best_user_id_mode()

@@ -5,6 +5,7 @@ It listens on `$POD_IP:$PORT` (default 8080) and ends cleanly on SIGTERM. `/heal
 
 import os
 import signal
+import sys
 from typing import TYPE_CHECKING
 
 from knode.standins.ending import end_at
@@ -28,7 +29,11 @@ def _answer(request: Request) -> Answer:
 
 def main() -> int:
     host = os.environ.get('POD_IP', '127.0.0.1')
-    port = int(os.environ.get('PORT', '8080'))
+    asked = os.environ.get('PORT', '8080')
+    if not asked.isdecimal():
+        print(f'PORT must be a number, not "{asked}"', file=sys.stderr)
+        return 2
+    port = int(asked)
     end_at(signal.SIGTERM, saying='goodbye\n')
     with listen(port) as server:
         print(f'listening on http://{host_port(host, port)}', flush=True)

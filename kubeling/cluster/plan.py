@@ -20,7 +20,7 @@ from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.ip import ip_ranges, join_address
 from kcore.network.tls import Identity
-from kubeling.cluster.directory import intact
+from kubeling.cluster.directory import hints, intact
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS, Leaf, kubeconfig, namespaces_in
 from kubeling.cluster.settings.components import Component, all_components, name_of
@@ -76,9 +76,11 @@ def _sharing_flags(layout: Layout, n: int) -> dict[str, str]:
     return flags
 
 
-def _programs_flag(layout: Layout) -> dict[str, str]:
-    """The flag for `--machine-programs`. `allow` is the default and is left out, so that it overrides no variable."""
-    return {'machine-programs': 'refuse'} if layout.settings.machine_programs != 'allow' else {}
+def _programs_flags(layout: Layout, variable: str) -> dict[str, str]:
+    """The flags for `--machine-programs`. `allow` does not override the variable by which one component refuses."""
+    if layout.settings.machine_programs == 'refuse':
+        return {'machine-programs': 'refuse', 'machine-programs-remedy': hints.allowing_programs(layout)}
+    return {} if variable in map(str.upper, os.environ) else {'machine-programs': 'allow'}
 
 
 def node_flags(layout: Layout) -> dict[str, str]:
@@ -442,7 +444,7 @@ class ClusterPlan:
             **({'node-port-address': lay.address('node', 1)[0]} if IS_LINUX and lay.settings.nodes else {}),
             **_advertise_flag(lay, n),
             **_private_flag(lay),
-            **_programs_flag(lay),
+            **_programs_flags(lay, 'KAPI_MACHINE_PROGRAMS'),
             **_sharing_flags(lay, n),
         }
 
@@ -485,7 +487,7 @@ class ClusterPlan:
             **_linux_flags(lay, n),
             **node_flags(lay),
             **_kind_flags(lay, n),
-            **_programs_flag(lay),
+            **_programs_flags(lay, 'KNODE_MACHINE_PROGRAMS'),
             'reserved-addresses': ','.join(dict.fromkeys(map(host_and_port, _listeners(lay)))),
             'image-dir': str(lay.data / 'images'),
             **({'registry-port': str(lay.address('registry', 1)[1])} if lay.settings.registry else {}),

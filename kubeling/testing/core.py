@@ -82,6 +82,7 @@ class Cluster(Access):
         from_file: str | os.PathLike[str] | None = None,
         trust: bool = False,
         pace: Literal['kubeling', 'kubernetes'] | None = None,
+        machine_programs: Literal['allow', 'refuse'] | None = None,
     ) -> None:
         """
         nodes:      2 by default.
@@ -99,6 +100,7 @@ class Cluster(Access):
         from_file:  start from a file of `kctl cluster save`. Its nodes, network, devices and release are the defaults.
         trust:      as `kctl cluster up --trust`.
         pace:       `kubernetes` keeps upstream's delays. The default is $KUBELING_PACE, or else `kubeling`.
+        machine_programs:  `allow` lets process pods run host programs. The default is $KUBELING_MACHINE_PROGRAMS.
         """
         shape = Shape(
             2 if nodes is None else nodes,
@@ -114,6 +116,7 @@ class Cluster(Access):
             kubernetes,
             devices,
             ip_family=ip_family,
+            machine_programs=machine_programs or '',
         )
         if from_file is not None:
             from kubeling.testing.saved import shaped  # noqa: PLC0415 — most tests have no file

@@ -137,6 +137,7 @@ def local_cluster(
     trust: bool = False,
     control_plane: str | None = None,
     pace: str | None = None,
+    machine_programs: str | None = None,
 ) -> Iterator[LocalCluster]:
     """Start a cluster, and delete it at the end of the block.
 
@@ -147,6 +148,7 @@ def local_cluster(
     from_file:   a file of `kctl cluster save`, whose settings are then the defaults. trust: as `--trust`.
     control_plane: `kubeling` or `upstream`, which has the private network and the release of its programs.
     pace:        `kubernetes` keeps upstream's delays. The default is $KUBELING_PACE, or else `kubeling`.
+    machine_programs: `allow` lets pods run host programs. The default is $KUBELING_MACHINE_PROGRAMS.
     flags:       further ones of `kctl cluster up`.
 
     Raises CommandFailed.
@@ -158,6 +160,7 @@ def local_cluster(
     given = {
         'control-plane': control_plane,
         'ip-family': ip_family,
+        'machine-programs': machine_programs,
         'nodes': nodes,
         'pace': pace,
         'stores': stores,

@@ -1,6 +1,7 @@
 """Starts a test cluster from a file of `kctl cluster save`."""
 
 import contextlib
+import os
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -20,7 +21,7 @@ from kubeling.cluster.archives.saved.files import SavedFiles, ids_of_new_nodes
 from kubeling.cluster.archives.saved.index import AddressRanges
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
-from kubeling.cluster.settings.model import family_option
+from kubeling.cluster.settings.model import MACHINE_PROGRAMS_VARIABLE, family_option
 from kubeling.testing.errors import UsageError, as_usage
 from kubeling.testing.shape import Shape, Source
 from kubeling.testing.world import World
@@ -40,6 +41,10 @@ def _opened(path: Path) -> Iterator[file.SavedFile]:
         raise UsageError(os_text(e)) from None
 
 
+def _programs_of(trusted: file.SavedFile) -> str:
+    return trusted.index.settings.machine_programs if consent.passes_programs_on(trusted) else ''
+
+
 def shaped(
     shape: Shape, path: Path, *, trust: bool, nodes: int | None, pod_network: Literal['loopback', 'private'] | None
 ) -> Shape:
@@ -51,13 +56,12 @@ def shaped(
             nodes_from_file = own.nodes if nodes is None else 0
             consent.require(saved, [*consent.of_sizes(saved), *consent.of_nodes(nodes_from_file, 0)])
         choice = index.choice.after(RequestedChoice(shape.kubernetes or None))
+        if shape.pods == 'process' and not (shape.machine_programs or os.environ.get(MACHINE_PROGRAMS_VARIABLE)):
+            shape = replace(shape, machine_programs=_programs_of(saved) if trust else 'refuse')
     defaults: dict[str, dict[str, object]] = {
         'api': {'feature_gates': choice.feature_gates, 'runtime_config': choice.runtime_config},
         'node': {},
     }
-    if shape.pods == 'process':
-        for values in defaults.values():
-            values['machine_programs'] = own.machine_programs if trust else 'refuse'
     if IPV6 in index.ranges.families:  # the ranges keep the order of the families
         defaults['api']['service_cidr'] = join_ranges(index.ranges.services)
         defaults['manager'] = {'cluster_cidr': join_ranges(index.ranges.pods)}
@@ -86,7 +90,7 @@ async def load(world: World, storage: Storage, env: Env) -> set[str]:
     manager = site.manager_config()
     has_processes = shape.pods == 'process' and shape.nodes > 0
     node = site.node_config('node-1') if has_processes else None
-    ids = ids_of_new_nodes(node.sandbox, node.machine_programs, node.layer_store) if node else None
+    ids = ids_of_new_nodes(node.sandbox, node.layer_store) if node else None
     ranges = AddressRanges.model_validate(
         {
             'pods': manager.cluster_cidr,

@@ -42,6 +42,7 @@ class Shape:
     from_file: Source | None = None
     ip_family: str = 'ipv4'
     pace: str = ClusterSettings().pace
+    machine_programs: str = ''
 
     def __post_init__(self) -> None:
         for name, value in self.overrides.by_name.items():
@@ -75,7 +76,8 @@ class Shape:
     @property
     def overrides(self) -> Overrides:
         """The options that are settings of every cluster."""
-        return override(
+        programs = override(machine_programs=self.machine_programs) if self.machine_programs else Overrides()
+        return programs | override(
             nodes=self.nodes, stores=self.stores, pod_network=self.pod_network, ip_family=self.ip_family, pace=self.pace
         )
 

@@ -29,7 +29,7 @@ from knode.node.config import NodeConfig
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import LOCALHOST, TEST_PORT_BASE, Layout
 from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE, SETTINGS
-from kubeling.cluster.settings.overrides import Overrides, override
+from kubeling.cluster.settings.overrides import Overrides, override, with_programs
 from kubeling.folders import test_folder
 from kubeling.gaps import TEST_CLUSTERS
 from kubeling.testing import dials
@@ -47,9 +47,9 @@ _RANGES = {'api': ('service_cidr',), 'manager': ('cluster_cidr', 'cluster_dns', 
 
 
 def _asked_stand_ins() -> Overrides:
-    """The settings of stand-ins that the environment gives, as it does to `kctl cluster up`. Raises UsageError."""
+    """The settings of images that the environment gives, as it does to `kctl cluster up`. Raises UsageError."""
     found = {}
-    for setting in (SETTINGS['image_sources'], SETTINGS['stand_in_files']):
+    for setting in (SETTINGS['image_sources'], SETTINGS['stand_in_files'], SETTINGS['machine_programs']):
         text = os.environ.get(setting.variable or '')
         if text:
             found[setting.name] = setting.parse(text) if setting.parse else text
@@ -212,6 +212,8 @@ class Site:
         env = Env.real()
         nodes = self._shape.nodes
         given = override(managers=1, port_base=TEST_PORT_BASE) | _asked_stand_ins() | self._shape.overrides
+        of_nodes = Overrides(self._shape.settings.get('node', {})).only('stand_in_files', 'stand_in_writes')
+        given |= with_programs(given | of_nodes).only('machine_programs')
         if self._shape.ip_family != 'ipv4':
             given |= self._named_ranges()
         if TEST_CLUSTERS.policy.needs_file_permissions:

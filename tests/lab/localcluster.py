@@ -28,10 +28,13 @@ ON_LOOPBACK: Mapping[str, str] = {'KUBELING_POD_NETWORK': 'loopback'}
 OFFLINE: Mapping[str, str] = {'KUBELING_IMAGE_SOURCES': 'catalogue', 'KNODE_STAND_IN_FILES': 'machine'}
 """The environment for each `kctl` that starts a cluster of ours, so that it asks no registry.
 
-Its stand-ins see the machine's files, through which tests and benchmarks observe them.
+Its stand-ins see the machine's files, through which tests and benchmarks observe them. So a new local
+cluster also allows host programs.
 """
 OFFLINE_NODE: Mapping[str, str] = {'image_sources': 'catalogue', 'stand_in_files': 'machine'}
 """The same as the settings `node` of a `Cluster(pods='process')`."""
+USUAL_PODS: Mapping[str, str] = {'KNODE_STAND_IN_FILES': ''}
+"""Added to `OFFLINE`, it gives a cluster a user's defaults: no host programs, and only confined stand-ins."""
 
 
 @contextlib.contextmanager

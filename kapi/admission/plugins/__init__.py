@@ -112,7 +112,7 @@ def chain(needs: Needs, switches: PluginSwitches) -> AdmissionChain:
                 TaintNodesByCondition(),
                 AlwaysPullImages(),
                 PodSecurity(cache, needs.gates, needs.pod_security),
-                MachinePrograms(),
+                MachinePrograms(switches.machine_programs_remedy),
                 Priority(cache),
                 DefaultTolerationSeconds(),
                 DefaultStorageClass(cache),

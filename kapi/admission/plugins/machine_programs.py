@@ -8,7 +8,7 @@ from kapi.admission.chain import Attributes, Operation, Plugin
 from kapi.admission.podsecurity.checks import named, with_new_images
 from kapi.admission.podsecurity.templates import RESOURCES_WITH_TEMPLATES, template_of
 from kapi.authz.node import node_of
-from kcore.contracts.programs import needs_machine
+from kcore.contracts.programs import needs_machine, programs_refusal
 from kcore.meta.objects import spec_of
 
 
@@ -17,6 +17,10 @@ class MachinePrograms(Plugin):
     operations: frozenset[Operation] = frozenset({'CREATE', 'UPDATE'})
     resources = frozenset({('', 'pods'), *RESOURCES_WITH_TEMPLATES})
     subresources = frozenset({'', 'ephemeralcontainers'})
+
+    def __init__(self, remedy: str) -> None:
+        """remedy: what the owner does to allow such programs."""
+        self._refusal = programs_refusal('cluster', remedy)
 
     async def validate(self, a: Attributes) -> None:
         if a.obj is None or node_of(a.user.groups, a.user.name):
@@ -27,10 +31,7 @@ class MachinePrograms(Plugin):
         found = [c for c in new if needs_machine(c.get('image') or '')]
         if not found:
             return
-        text = (
-            f'{named(found)} must not use a host:, py:// or venv: image: this cluster runs no programs of the machine '
-            '(--machine-programs refuse); use a container image'
-        )
+        text = f'{named(found)} must not use a host:, py:// or venv: image: {self._refusal}'
         if is_pod:
             raise a.forbidden(text)
         a.warnings.append(f'its pods will be refused: {text}')

@@ -29,7 +29,7 @@ def steps(host: NodeServices) -> tuple[Step, ...]:
     return (
         FromImage(host),
         privileges,
-        processes,
+        partial(processes, host),
         partial(surroundings, host),
         StandIn(host),
         Command(host),

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from knode.node.errors import ContainerConfigError
+from knode.pods.host import NodeServices
 from knode.pods.isolation import wants_own_ipc
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
@@ -10,13 +11,15 @@ from knode.pods.steps.step import Container, Described, Note
 from knode.runtime.driver import ContainerSpec, Mount
 
 
-async def processes(state: PodState, container: Container, spec: ContainerSpec) -> Described:
+async def processes(host: NodeServices, state: PodState, container: Container, spec: ContainerSpec) -> Described:
     pod = state.pod['spec']
     # A program of the machine that runs alone uses the shim's namespace, which saves a process to keep another one.
     single = len(pod['containers']) == 1 and all(kind != 'sidecar' for _, kind in containers_of(pod))
     alone = single and container.kind != 'ephemeral'
     spec = replace(spec, share_pids=bool(pod.get('shareProcessNamespace')) or (alone and spec.root is None))
-    spec = replace(spec, host_pids=bool(pod.get('hostPID')), host_ipc=not wants_own_ipc(state.pod))
+    spec = replace(
+        spec, host_pids=bool(pod.get('hostPID')), host_ipc=not wants_own_ipc(state.pod, host.machine_programs)
+    )
     target = container.spec.get('targetContainerName')
     if target:
         running = [r for r in state.records().get(target, ()) if r.running]

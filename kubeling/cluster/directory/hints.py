@@ -8,10 +8,12 @@ from pathlib import Path
 
 from kcore import presence
 from kubeling.cluster.settings.layout import CONTAINER_FILE, Layout
+from kubeling.cluster.settings.model import MACHINE_PROGRAMS_VARIABLE
 from kubeling.cluster.settings.systems import IS_LINUX
 
 HELLO = '  {kubectl} scale deployment hello --replicas=5\n'
 ON_LOOPBACK = '! Pods have loopback addresses, and nodes share the ports and files of this machine: {why}.'
+STILL_CONFINED = '! Stand-ins stay confined, because this cluster refuses host programs. To allow them, {remedy}.'
 
 
 def kctl() -> str:
@@ -42,6 +44,17 @@ def start(layout: Layout) -> str:
 def stopped(layout: Layout) -> str:
     """A sentence for a cluster that does not run."""
     return f'The cluster in {layout.data} is stopped; `{start(layout)}` starts it.'
+
+
+def allowing_programs(layout: Layout) -> str:
+    """What the owner does to allow programs of the machine. Components say it, so it holds in every directory."""
+    option = '--machine-programs allow'
+    if layout.has_peers:
+        return f'restart one server with `kctl server {option}`'
+    if layout.in_terminals:
+        return f'restart each of the three servers with the option {option}'
+    restart = f'`kctl cluster restart {option} --data-dir {shlex.quote(str(layout.data))}`'
+    return f'run {restart}; for a temporary cluster, set {MACHINE_PROGRAMS_VARIABLE}=allow'
 
 
 def data_dir_option(layout: Layout) -> str:

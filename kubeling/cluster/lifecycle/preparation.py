@@ -21,7 +21,7 @@ from kubeling.cluster.settings import configfile, network, systems
 from kubeling.cluster.settings.components import Component, all_components
 from kubeling.cluster.settings.layout import CONTAINER_FILE, DNS_PORT, HEALTHZ_PORT, Layout, host_and_port
 from kubeling.cluster.settings.model import ClusterSettings
-from kubeling.cluster.settings.overrides import Overrides, override, with_implied
+from kubeling.cluster.settings.overrides import Overrides, override, with_implied, with_programs
 from kubeling.cluster.supervisor.upkeep import local_plan
 
 TERMINALS = 3
@@ -38,7 +38,7 @@ def layout_for(
     before = _existing(data, env)
     given = with_implied(given)
     if before is None:
-        given = _for_strict_run(given)
+        given = _for_strict_run(with_programs(given))
         base = network.chosen(Layout(data), network.with_default(given, ClusterSettings()) if has_pods_here else given)
     else:
         network.require_same(before, given)

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from kcore import linux
+from kcore.contracts.programs import has_unconfined_stand_ins
 from kcore.env import Env
 from kubeling.cluster import release
 from kubeling.cluster.directory import hints, installations, lock, supervisors
@@ -88,4 +89,7 @@ def start_cluster(
         has_real_pods = systems.IS_LINUX and layout.settings.nodes
         if new and has_real_pods and 'pod_network' not in given and not layout.settings.is_private:
             progress.say(hints.ON_LOOPBACK.format(why=network.obstacle(layout.settings)))
+    is_asked = has_unconfined_stand_ins(given.values.stand_in_files, given.values.stand_in_writes)
+    if is_asked and layout.settings.machine_programs == 'refuse' and 'machine_programs' not in given:
+        progress.say(hints.STILL_CONFINED.format(remedy=hints.allowing_programs(layout)))
     return Started(layout, None)

@@ -77,6 +77,7 @@ class LoneNode:
             'client-ca': str(credentials.authority),
             'labels': settings.labels,
             'register-with-taints': ','.join(settings.taints),
+            'machine-programs-remedy': 'restart its `kctl agent` with KNODE_MACHINE_PROGRAMS=allow',
             **dns_flags(self.cluster_dns, host),
         }
         words = [*(f'--{flag}={value}' for flag, value in flags.items()), *arguments(node_flags(layout))]

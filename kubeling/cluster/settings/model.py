@@ -33,6 +33,7 @@ CONTROL_PLANE_VARIABLE = 'KUBELING_CONTROL_PLANE'
 PROGRAMS_VARIABLE = 'KUBELING_CONTROL_PLANE_DIR'
 PACE_VARIABLE = 'KUBELING_PACE'
 POD_NETWORK_VARIABLE = 'KUBELING_POD_NETWORK'
+MACHINE_PROGRAMS_VARIABLE = 'KUBELING_MACHINE_PROGRAMS'
 HERE = 'here'
 ENGINES = ('docker', 'podman')
 
@@ -281,16 +282,18 @@ class ClusterSettings(_KindSettings):
         choices=('auto', 'namespaces', 'tracing'),
     )
     machine_programs: str = setting(
-        'allow',
-        'Whether pods may run host programs, such as host: images (allow; refuse for `kctl server`).',
-        commands=_LASTING,
+        'refuse',
+        'Whether pods may run host programs: host:, py:// and venv: images, which have all your permissions (refuse).',
+        commands=_LOCAL | Command.TERMINAL | Command.KIND | Command.SERVER,
         travels=True,
-        on_machines='refuse',
+        earlier='allow',
+        variable=MACHINE_PROGRAMS_VARIABLE,
         choices=('allow', 'refuse'),
     )
     stand_in_files: str = setting(
         'own',
-        "Which files the stand-ins of images see: their own and the machine's programs, or all of the machine's (own).",
+        "Which files the stand-ins of images see: their own and the machine's programs, or all of the machine's (own). "
+        'For a new local cluster, machine implies --machine-programs allow.',
         commands=_IMAGES,
         travels=True,
         variable='KNODE_STAND_IN_FILES',
@@ -299,7 +302,7 @@ class ClusterSettings(_KindSettings):
     stand_in_writes: str = setting(
         'layer',
         'Where the stand-ins of images write outside their volumes. With machine, a pod can read, change and remove '
-        'your files (layer).',
+        'your files (layer). For a new local cluster, machine implies --machine-programs allow.',
         commands=_IMAGES,
         variable='KNODE_STAND_IN_WRITES',
         choices=('layer', 'machine'),

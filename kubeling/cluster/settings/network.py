@@ -68,7 +68,7 @@ def obstacle(settings: ClusterSettings) -> str:
     for ranges in zip(*USUAL_RANGES[IPV4], strict=True):
         if all(any(map(ip_range(text).overlaps, taken)) for text in ranges):
             return "this machine's networks overlap the usual private ranges"
-    return why_not_private(settings.sandbox, settings.machine_programs)
+    return why_not_private(settings.sandbox)
 
 
 def chosen[L: Layout](layout: L, given: Overrides) -> L:

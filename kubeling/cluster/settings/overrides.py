@@ -5,6 +5,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any
 
+from kcore.contracts.programs import programs_by_default
 from kcore.features.choice import RequestedChoice
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.declaration import Setting
@@ -102,6 +103,12 @@ def with_user_defaults(given: Overrides, defaults: Overrides, *, is_copy: bool) 
     if is_copy or (defaults | given).by_name.get('pod_network') == LOOPBACK:
         defaults = defaults.without('pod_range', 'service_range')
     return defaults | given
+
+
+def with_programs(given: Overrides) -> Overrides:
+    """The settings of a new local cluster, with the `machine_programs` that its stand-ins imply if none is given."""
+    wanted = given.values
+    return override(machine_programs=programs_by_default(wanted.stand_in_files, wanted.stand_in_writes)) | given
 
 
 def with_implied(given: Overrides) -> Overrides:

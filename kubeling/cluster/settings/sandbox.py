@@ -6,7 +6,7 @@ from typing import cast
 from kcore.bad_setting import BadSetting
 from kcore.ip import IPV6
 from knode.node.linux import userns
-from knode.runtime.choice import SandboxKind, SandboxSetting, choose_for_node, choose_sandbox
+from knode.runtime.choice import SandboxKind, SandboxSetting, choose_sandbox
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.forks import in_a_fork
 from kubeling.cluster.settings.layout import Layout
@@ -26,17 +26,15 @@ def has_sandbox(settings: ClusterSettings) -> bool:
 
 def is_traced(layout: Layout) -> bool:
     """Whether the nodes in this data directory trace their containers. Raises BadSetting."""
-    settings = layout.settings
-    choice = choose_for_node(cast('SandboxSetting', settings.sandbox), layout.data, settings.machine_programs)
-    return choice.kind is SandboxKind.TRACING
+    return choose_sandbox(cast('SandboxSetting', layout.settings.sandbox), layout.data).kind is SandboxKind.TRACING
 
 
 @functools.cache
-def why_not_private(sandbox: str, machine_programs: str) -> str:
-    """Why nodes with these settings cannot have private addresses on this machine; empty if they can. Blocks."""
+def why_not_private(sandbox: str) -> str:
+    """Why nodes with this sandbox cannot have private addresses on this machine; empty if they can. Blocks."""
     why = 'tracing is refused' if sandbox == SandboxKind.TRACING else in_a_fork(_try_namespaces)
     try:
-        if why and choose_for_node(cast('SandboxSetting', sandbox), None, machine_programs).kind is SandboxKind.TRACING:
+        if why and choose_sandbox(cast('SandboxSetting', sandbox), None).kind is SandboxKind.TRACING:
             return ''
     except BadSetting as e:
         return str(e)
@@ -53,8 +51,7 @@ def with_file_permissions(given: Overrides) -> Overrides:
     """Let `auto` mean tracing where namespaces would have one user id, with which no file permissions are checked."""
     wanted = given.values
     has_ipv6 = wanted.ip_family not in {'', 'ipv4'} or IPV6 in wanted.families
-    needs_namespaces = has_ipv6 or wanted.machine_programs == 'refuse'
-    if wanted.sandbox != 'auto' or needs_namespaces or userns.best_user_id_mode() is not userns.UserIdMode.SINGLE:
+    if wanted.sandbox != 'auto' or has_ipv6 or userns.best_user_id_mode() is not userns.UserIdMode.SINGLE:
         return given
     try:
         return given | override(sandbox=choose_sandbox('tracing', None).kind.value)

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from tests.lab.localcluster import USUAL_PODS
 from tests.support.manual.session import configure, typed
 from tests.support.manual.shell import replay
 from tests.support.paths import ROOT
@@ -20,6 +21,7 @@ def is_online(request):
 def cluster(new_cluster, registry, is_online):
     made = new_cluster()
     made.data = made.data.with_name('.kubeling')
+    made.settings |= USUAL_PODS
     if is_online:
         made.settings |= registry.as_mirror({'nginx:1.16.0': 'nginx'})
     configure(made, {'stores': 1})

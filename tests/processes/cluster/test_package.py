@@ -16,6 +16,7 @@ from packaging.requirements import Requirement
 
 from kcore import __version__
 from kubeling.packages import PACKAGES
+from tests.lab.localcluster import USUAL_PODS
 from tests.support.clusters import LocalCluster
 from tests.support.installations import copies
 from tests.support.manual.pages import DOCS, blocks
@@ -138,7 +139,7 @@ def test_an_installed_package_passes_the_readmes_test_and_runs_the_first_cluster
     cluster.data = work / '.kubeling'
     work.mkdir()
     path = f'{tmp_path / "env" / "bin"}:{os.defpath}'
-    cluster.settings = {'PATH': path, 'KUBECONFIG': '', 'XDG_DATA_HOME': str(tmp_path)}
+    cluster.settings = {'PATH': path, 'KUBECONFIG': '', 'XDG_DATA_HOME': str(tmp_path), **USUAL_PODS}
 
     def typed(command: str) -> str:
         return cluster.run('sh', '-c', f'cd {shlex.quote(str(work))}\n{command}').stdout

@@ -34,6 +34,7 @@ from kubeling import testing
 from kubeling.cluster.directory.processes import STOPPING, running_process, wait_for_exit
 from kubeling.cluster.settings.layout import Layout
 from tests.lab.live_files import paths_matching
+from tests.lab.localcluster import USUAL_PODS
 from tests.lab.waiting import WITHIN_S, until_sync
 from tests.support.clusters import LocalCluster
 from tests.support.hush import hushed, leaks
@@ -65,6 +66,7 @@ class Machines:
 
     def __init__(self, cluster: LocalCluster) -> None:
         self.cluster = cluster
+        cluster.settings |= USUAL_PODS
         self.windows: dict[int, Window] = {}
 
     def start(self, *numbers: int) -> None:

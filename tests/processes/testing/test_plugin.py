@@ -206,6 +206,11 @@ def test_beside_other_async_plugins_a_failure_prints_the_command_that_replays_it
     assert 'uses only the public API of aiohttp' in again
 
 
+def test_the_option_for_programs_of_the_machine_reaches_every_cluster_by_its_variable(run_pytest):
+    test = "import os\ndef test_it():\n    assert os.environ['KUBELING_MACHINE_PROGRAMS'] == 'allow'\n"
+    assert '1 passed' in run_pytest(test, '--kubeling-machine-programs=allow', 0)
+
+
 def test_the_option_of_the_pace_fails_a_hasty_test_and_is_part_of_its_replay(run_pytest):
     said = run_pytest(HASTY, '--kubeling-pace=kubernetes', 1)
     assert 'was not met within' in said

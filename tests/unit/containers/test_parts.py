@@ -48,7 +48,9 @@ def pod(*images, network=None):
 
 
 def test_programs_of_the_machine_use_its_network_unless_the_pod_or_the_node_asks_otherwise():
-    own = isolation.wants_own_network
+    def own(pod, default):
+        return isolation.wants_own_network(pod, default, 'allow')
+
     assert own(pod('nginx'), 'auto')
     assert not any(own(pod('nginx', image), 'auto') for image in ('host:/bin/x', 'py://a:b', 'venv:/r.txt'))
     assert own(pod('host:/bin/x'), 'own')

@@ -75,6 +75,45 @@ def of_nodes(nodes: int, simulated: int) -> Iterator[str]:
         yield f'it has {simulated} simulated nodes, and --simulated-nodes was not given'
 
 
+def passes_programs_on(file: SavedFile) -> bool:
+    """Whether a trusted file gives its `machine_programs` to a copy. Raises ClusterError, OSError.
+
+    `allow` is no choice of the copy's owner, and was once the default. So only a file that needs it passes it on.
+    """
+    if file.index.settings.machine_programs == 'refuse':
+        return True
+    with imports.quickly():
+        from kubeling.cluster.archives.saved import objects  # noqa: PLC0415 — a supervisor's forks would inherit it
+
+    part = file.index.objects
+    file.verify([part])
+    with file.reading(part) as source:
+        for key, obj in objects.read(source, part.room):
+            try:
+                pod = _pod_of(objects.plural_of(key), obj)
+                if pod is not None and any(map(needs_machine, _images_of(pod))):
+                    return True
+            except (TypeError, AttributeError) as e:
+                raise Damaged(f'{key} is malformed') from e
+    return False
+
+
+def _pod_of(plural: str, obj: Obj) -> Obj | None:
+    """The pod, or the template of a workload; None for any other object."""
+    from kapi.admission.podsecurity.templates import RESOURCES_WITH_TEMPLATES, template_of  # noqa: PLC0415
+
+    group, _, name = plural.rpartition('/')
+    if plural == 'pods':
+        return obj
+    return template_of(obj) if (group, name) in RESOURCES_WITH_TEMPLATES else None
+
+
+def _images_of(pod: Obj) -> list[str]:
+    from kapi.admission.podsecurity.checks import containers  # noqa: PLC0415
+
+    return [container.get('image') or '' for container in containers(spec_of(pod))]
+
+
 def require_room(file: SavedFile, *needed: tuple[Path, int]) -> None:
     """Raise ClusterError unless the disks of these directories have room for so many bytes. Raises OSError."""
     for directory, _ in needed:
@@ -143,12 +182,10 @@ class Inspector:
         return next((f'{error.field}: {error.message}' for error in errors), '')
 
     def _reach(self, plural: str, obj: Obj) -> Iterator[str]:
-        from kapi.admission.podsecurity.templates import RESOURCES_WITH_TEMPLATES, template_of  # noqa: PLC0415
-
         spec = spec_of(obj)
-        (group, _, name) = plural.rpartition('/')
-        if plural == 'pods' or (group, name) in RESOURCES_WITH_TEMPLATES:
-            yield from self._of_pod(obj if plural == 'pods' else template_of(obj))
+        pod = _pod_of(plural, obj)
+        if pod is not None:
+            yield from self._of_pod(pod)
         elif plural == 'persistentvolumes' and directory_of(obj) and not (store_of(obj) and 'hostPath' not in spec):
             yield f'is the host path {directory_of(obj)}'
         elif plural == 'persistentvolumes' and 'nfs' in spec:
@@ -161,7 +198,7 @@ class Inspector:
             yield 'makes the cluster control others'
 
     def _of_pod(self, pod: Obj) -> Iterator[str]:
-        from kapi.admission.podsecurity.checks import containers, violations  # noqa: PLC0415
+        from kapi.admission.podsecurity.checks import violations  # noqa: PLC0415
 
         spec = spec_of(pod)
         ignored = {'programs of the machine'}
@@ -175,7 +212,7 @@ class Inspector:
         elif any('nfs' in volume for volume in spec.get('volumes') or ()):
             yield 'mounts an NFS export as this machine'
         elif not self.allows_programs:
-            images = [container.get('image') or '' for container in containers(spec)]
+            images = _images_of(pod)
             program = next(filter(needs_machine, images), '')
             if program:
                 yield f'runs {program} of this machine'

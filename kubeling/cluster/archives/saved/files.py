@@ -18,7 +18,7 @@ from knode.localvolumes.operations import DATA_FOLDER
 from knode.node.errors import NodeError
 from knode.node.linux import userns
 from knode.node.linux.userns import UserIdMode
-from knode.runtime.choice import SandboxKind, SandboxSetting, choose_for_node
+from knode.runtime.choice import SandboxKind, SandboxSetting, choose_sandbox
 from kubeling.cluster.archives.saved import consent, trees
 from kubeling.cluster.archives.saved.copier import Job
 from kubeling.cluster.archives.saved.file import SavedFile, refusing
@@ -31,12 +31,12 @@ def names_of_nodes(layout: Layout) -> list[str]:
     return [layout.node_name(n) for n in range(1, layout.settings.nodes + 1)]
 
 
-def ids_of_new_nodes(sandbox: str, machine_programs: str, directory: Path) -> UserIdMode | None:
+def ids_of_new_nodes(sandbox: str, directory: Path) -> UserIdMode | None:
     """The user ids that new nodes with these settings will give their containers. Raises BadSetting.
 
     directory:  a directory on the file system that will hold their images.
     """
-    if choose_for_node(cast('SandboxSetting', sandbox), directory, machine_programs).kind is SandboxKind.TRACING:
+    if choose_sandbox(cast('SandboxSetting', sandbox), directory).kind is SandboxKind.TRACING:
         return UserIdMode.TRACED
     best = userns.best_user_id_mode()
     return (

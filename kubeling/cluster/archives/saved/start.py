@@ -72,6 +72,8 @@ class Origin:
         if given.values.storage:
             raise ClusterError('--from fills the built-in store; `kctl store move` moves the objects afterwards.')
         own = stored.travelling(saved)
+        if self.trust and not consent.passes_programs_on(self.file):
+            own = own.without('machine_programs')
         if not self.trust:
             nodes = 0 if 'nodes' in given else saved.nodes
             simulated = 0 if 'simulated_nodes' in given else saved.simulated_nodes
@@ -204,7 +206,7 @@ class Origin:
 
 
 def _ids(layout: Layout) -> UserIdMode | None:
-    return ids_of_new_nodes(layout.settings.sandbox, layout.settings.machine_programs, layout.data)
+    return ids_of_new_nodes(layout.settings.sandbox, layout.data)
 
 
 def inspector_of(file: SavedFile, layout: Layout) -> consent.Inspector:

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from knode.node.linux import host
-from knode.runtime.choice import SandboxChoice, SandboxKind, choose_for_node, choose_sandbox
+from knode.runtime.choice import SandboxChoice, SandboxKind, choose_sandbox
 from knode.runtime.process import ProcessDriver
 from tests.support.containers import deny
 
@@ -37,14 +37,13 @@ def test_a_refused_call_of_a_pods_start_means_tracing_and_is_named(tmp_path, cal
     assert said.lower() == f'tracing no container starts in namespaces: {call}: operation not permitted\n'
 
 
-def test_a_store_without_overlays_means_tracing_unless_pods_must_stay_off_the_machine(tmp_path):
+def test_a_store_without_overlays_means_tracing(tmp_path):
     store = tmp_path / 'no-directory'
     store.touch()
-    choice = choose_for_node('auto', store, 'allow')
+    choice = choose_sandbox('auto', store)
     assert choice.kind is SandboxKind.TRACING
     assert str(choice.refusal).startswith(f'overlayfs does not work in {store}: ')
-    assert choose_for_node('auto', store, 'refuse').kind is SandboxKind.NAMESPACES
-    assert choose_for_node('tracing', store, 'refuse').kind is SandboxKind.TRACING
+    assert choose_sandbox('namespaces', store).kind is SandboxKind.NAMESPACES
 
 
 @pytest.mark.parametrize('rig', ['own'], indirect=True)

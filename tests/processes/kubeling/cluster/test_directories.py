@@ -92,20 +92,32 @@ def test_upgrade_of_a_local_cluster_explains_what_to_do_instead(kctl):
     assert 'cluster restart`' in kctl('upgrade').err
 
 
-@pytest.mark.parametrize(
-    ('start', 'first', 'other'), [('server', 'refuse', 'allow'), ('cluster up', 'allow', 'refuse')]
-)
-def test_only_a_new_server_refuses_machine_programs_and_the_choice_is_kept(kctl, start, first, other):
+@STARTS
+def test_a_new_cluster_refuses_machine_programs_and_the_choice_is_kept(kctl, start):
     def enforced(*more):
         flags = kctl(start, *more).flags
         return {'refuse' if '--machine-programs refuse' in flags[name] else 'allow' for name in ('api-1', 'node-1')}
 
-    assert [enforced(), enforced(), enforced('--machine-programs', other), enforced()] == [
-        {first},
-        {first},
-        {other},
-        {other},
+    assert [enforced(), enforced(), enforced('--machine-programs', 'allow'), enforced()] == [
+        {'refuse'},
+        {'refuse'},
+        {'allow'},
+        {'allow'},
     ]
+
+
+@STARTS
+def test_the_variable_allows_machine_programs_unless_the_option_refuses_them(kctl, start, monkeypatch):
+    monkeypatch.setenv('KUBELING_MACHINE_PROGRAMS', 'allow')
+    assert '--machine-programs refuse' not in kctl(start).flags['node-1']
+    assert '--machine-programs refuse' in kctl(start, '--machine-programs=refuse').flags['node-1']
+
+
+def test_stand_ins_with_the_machines_files_do_not_open_a_new_server(kctl):
+    flags = kctl('server', '--stand-in-files=machine').flags['node-1']
+    assert '--machine-programs refuse' in flags
+    assert '--sandbox namespaces' in flags
+    assert '`kctl server --machine-programs allow`' in flags
 
 
 @STARTS

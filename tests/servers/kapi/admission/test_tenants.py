@@ -60,9 +60,9 @@ async def test_a_cluster_can_refuse_programs_of_the_machine_in_every_namespace(s
         for image in PROGRAMS:
             for answer in await attempts(api, image):
                 assert answer.status == 403, answer.text
-                assert '--machine-programs refuse' in answer.text
+                assert 'start the API server with --machine-programs allow' in answer.text
         assert all(answer.status < 300 for answer in await attempts(api, HELLO))
-        assert '--machine-programs refuse' in await warning_of_a_deployment(api)
+        assert '--machine-programs allow' in await warning_of_a_deployment(api)
 
         mirror = pod('static', PROGRAMS[0], nodeName='n')
         mirror['metadata']['annotations'] = {'kubernetes.io/config.mirror': 'x'}

@@ -18,6 +18,7 @@ def simulated_pods_need_their_security_level(monkeypatch):
         self._exempt = False
 
     monkeypatch.setattr(Confinement, '__init__', without_exemption)
+    monkeypatch.setattr(Confinement, '_programs_refused', False)
 
 
 @pytest.fixture(params=['namespaces', 'configmaps'])

@@ -3,6 +3,7 @@
 import contextlib
 import os
 from dataclasses import replace
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -22,6 +23,7 @@ from knode.pods.paths import PodPaths
 from knode.pods.state import PodState
 from knode.runtime.driver import Capabilities, Handle
 from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
+from tests.support.paths import ROOT
 
 ISOLATING = Capabilities(change_user=True, isolates_fs=True, isolates_pids=True, isolates_network=True)
 STATIC = {'annotations': {'kubernetes.io/config.source': 'file'}}
@@ -51,6 +53,7 @@ def node(env, tmp_path):
             default_driver=SimpleNamespace(capabilities=more.get('default', can)),
             objects=SimpleNamespace(pod_security_level=read),
             machine_programs=programs,
+            machine_programs_remedy='ask the owner',
             stand_in_files=more.get('files', 'machine'),
             stand_in_writes=more.get('writes', 'layer'),
             trust_traced_pods=trust,
@@ -97,7 +100,9 @@ async def test_a_confined_pod_never_shares_what_the_node_cannot_isolate(node):
 
 async def test_a_node_that_refuses_machine_programs_runs_only_those_of_static_pods(node):
     refusing = await node('', programs='refuse', meta={**STATIC, 'resourceVersion': '7'})
-    with pytest.raises(ContainerConfigError, match='--machine-programs refuse'):
+    with pytest.raises(
+        ContainerConfigError, match=r'this node runs no programs of the machine.*to allow them, ask the owner'
+    ):
         refusing.check('host:/bin/sh')
     refusing.check(HELLO)
     assert refusing.image(program(HELLO)).layers
@@ -122,6 +127,29 @@ async def test_a_stand_in_that_cannot_be_confined_starts_only_on_request(node):
     with pytest.raises(RunError, match=r'no mount namespaces.*--stand-in-files machine'):
         (await node('', can=Capabilities(), files='own')).image(stand_in('alpine'))
     assert not (await node('', can=Capabilities(), files='machine')).image(stand_in('alpine')).layers
+
+
+@pytest.mark.parametrize('can', [ISOLATING, Capabilities(ids=UserIdMode.TRACED)], ids=['namespaces', 'tracing'])
+async def test_only_the_exact_name_of_the_example_is_exempt_and_it_sees_no_file_of_the_owner(node, can, tmp_path):
+    refusing = await node('', can=can, programs='refuse', writes='machine')
+    for reference in (f'{HELLO}:1', HELLO.replace('main', 'os'), 'py://knode.standins.hello:main', 'venv:/r.txt'):
+        with pytest.raises(ContainerConfigError, match='runs no programs of the machine'):
+            refusing.check(reference)
+    image = refusing.image(program(HELLO))
+    assert image.layers == (str(tmp_path / 'stand-in'),)
+    assert not [path for path in image.borrowed for own in (Path.home(), ROOT) if own.is_relative_to(path)]
+
+
+@pytest.mark.parametrize(
+    ('image', 'remedy'),
+    [
+        (program(HELLO), 'ask the owner'),
+        (stand_in('alpine'), 'start the cluster with --stand-in-files machine, and ask the owner'),
+    ],
+)
+async def test_without_a_sandbox_a_refusing_node_runs_nothing_and_says_how_to_allow_it(node, image, remedy):
+    with pytest.raises(RunError, match=f'To allow that, {remedy}$'):
+        (await node('', can=Capabilities(), programs='refuse')).image(image)
 
 
 async def test_a_pull_gets_no_more_rights_than_its_container(node):

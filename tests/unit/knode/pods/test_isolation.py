@@ -38,9 +38,9 @@ def test_a_pods_annotation_comes_before_the_nodes_choice_of_network(make_pod, *,
     pod['metadata']['annotations'] = {POD_NETWORK_ANNOTATION: annotation} if annotation else {}
     if isinstance(expected, str):
         with pytest.raises(ShimError, match=expected):
-            wants_own_network(pod, default)
+            wants_own_network(pod, default, 'allow')
     else:
-        assert wants_own_network(pod, default) == expected
+        assert wants_own_network(pod, default, 'allow') == expected
 
 
 LIMITED = Limits(cpu_milli=1, memory_bytes=1)

@@ -62,7 +62,7 @@ def test_options_follow_the_file_unless_they_are_given(tmp_path):
     assert 'published' not in found
     assert found.release == RequestedChoice('1.35', ('ImageVolume=false',), ())
     found = options(EXAMPLE, tmp_path, kubernetes_version='1.36', feature_gates=(), trust=True)
-    assert (found.by_name['machine_programs'], found.release) == ('allow', RequestedChoice('1.36', (), ()))
+    assert found.release == RequestedChoice('1.36', (), ())
 
 
 def test_a_private_cluster_keeps_its_ranges_unless_the_machine_has_such_a_network(tmp_path, monkeypatch):
