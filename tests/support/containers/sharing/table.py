@@ -11,6 +11,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.lab.localcluster import USUAL_PODS
 from tests.support.clusters import COMMAND_TIMEOUT_S, LocalCluster
 from tests.support.containers.loop_devices import as_administrator
 from tests.support.containers.sharing import probe
@@ -88,6 +89,7 @@ class OwnedCluster(LocalCluster):
     def __init__(self, data, port_base, its_owner):
         super().__init__(data, port_base)
         self.owner = its_owner
+        self.settings |= USUAL_PODS
 
     def run(self, *argv, **_):
         return self.owner.run(argv, self.environment)
