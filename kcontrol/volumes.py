@@ -7,7 +7,8 @@ from collections.abc import Iterable, Mapping
 from decimal import Decimal
 
 from kcontrol.scheduler.terms import parse_node_term
-from kcore.contracts.localvolumes import claim_key
+from kcore.contracts.holders import holder_of
+from kcore.contracts.localvolumes import STORE_KEY, claim_key
 from kcore.meta import quantity
 from kcore.meta.objects import (
     Obj,
@@ -130,8 +131,16 @@ def fitting_volumes(claim: Obj, volumes: Iterable[Obj]) -> list[Obj]:
     return sorted(free, key=lambda v: (len(v['spec'].get('accessModes') or ()), size_of(v), name_of(v)))
 
 
+def is_held_elsewhere(volume: Obj, labels: Mapping[str, str]) -> bool:
+    """Whether the data of a hand-made volume lie on another machine than that of the node with these labels."""
+    holder = holder_of(volume)
+    return holder is not None and not holder.admits(labels.get(STORE_KEY, ''))
+
+
 def is_reachable_from(volume: Obj, node: str, labels: Mapping[str, str]) -> bool:
     """Whether the volume can be reached from the node of that name and those labels."""
+    if is_held_elsewhere(volume, labels):
+        return False
     required = get_path(volume, 'spec.nodeAffinity.required')
     if not required:
         return True

@@ -57,7 +57,7 @@ class NodeAuthorizer:
             ('', 'secrets'): self._read,
             ('', 'configmaps'): self._configmap,
             ('', 'persistentvolumeclaims'): self._claim,
-            ('', 'persistentvolumes'): self._get,
+            ('', 'persistentvolumes'): self._volume,
             ('', 'serviceaccounts'): self._account,
             ('coordination.k8s.io', 'leases'): _lease,
             ('storage.k8s.io', 'csinodes'): _csi_node,
@@ -119,6 +119,12 @@ class NodeAuthorizer:
 
     async def _get(self, a: AccessRequest, node: str) -> Decision:
         return _unless_get(a) or await self._related(a, node)
+
+    async def _volume(self, a: AccessRequest, node: str) -> Decision:
+        """Unlike a kubelet, our agent notes where a volume's data lie. NodeRestriction allows no other change."""
+        if a.verb == 'patch' and not a.subresource and await self._related(a, node) is ALLOW:
+            return AS_AGENT
+        return await self._get(a, node)
 
     async def _attachment(self, a: AccessRequest, node: str) -> Decision:
         return _unless_get(a) or await self._assigned(a, node)

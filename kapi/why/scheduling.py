@@ -14,6 +14,7 @@ from kapi.history.records import micros
 from kapi.why.findings import Finding, ago, listed, pairs
 from kapi.why.generic import held_by_restore
 from kcore.contracts.causes import FilterVerdict
+from kcore.contracts.holders import HOLDER
 from kcore.contracts.machines import HOLD_PREFIX
 from kcore.counts import counted
 from kcore.features import ungated
@@ -37,6 +38,10 @@ _ADVICE = {
     'anti-affinity': 'A podAntiAffinity keeps pods apart. Add a node, run fewer replicas, or make the rule preferred.',
     'missing required label': 'Label the nodes with the topologyKey of the topologySpreadConstraints.',
     'topology spread': 'Raise maxSkew in topologySpreadConstraints, or set whenUnsatisfiable: ScheduleAnyway.',
+    "has a PersistentVolume's data": (
+        'A hostPath or local volume of the pod has its files on one machine, and the pod has to run there. '
+        f'To start without them elsewhere, run `kctl annotate pv NAME {HOLDER}-`.'
+    ),
     'volume node affinity': (
         'A volume of the pod exists only on certain nodes, and the pod has to run there. If such a node was removed, '
         'join its machine again (after a lost disk, `kctl volume restore` fills it from a backup), or give the data up '

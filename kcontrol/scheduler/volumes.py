@@ -21,6 +21,7 @@ from kcontrol.volumes import (
     by_reservation,
     class_allows_node,
     class_of,
+    is_held_elsewhere,
     is_reachable_from,
     requested_size,
     reserved_for,
@@ -32,6 +33,7 @@ from kcore.meta.selectors import from_label_selector
 
 NO_PROVISIONER = 'kubernetes.io/no-provisioner'
 NODE_CONFLICT = "node(s) didn't match PersistentVolume's node affinity"
+HELD_ELSEWHERE = "node(s) were not on the machine that has a PersistentVolume's data"
 BIND_CONFLICT = "node(s) didn't find available persistent volumes to bind"
 NO_SPACE = 'node(s) did not have enough free storage'
 NO_VOLUME = 'node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)'
@@ -89,6 +91,8 @@ class VolumeNeeds:
         """The volume choices that the pod needs to run on `node`, or why it cannot run there."""
         if None in self.bound:
             return NO_VOLUME
+        if any(is_held_elsewhere(v, node.labels) for v in self.bound if v is not None):
+            return HELD_ELSEWHERE
         if not all(is_reachable_from(v, node.name, node.labels) for v in self.bound if v is not None):
             return NODE_CONFLICT
         bind: list[tuple[Obj, Obj]] = []

@@ -15,18 +15,18 @@ from kcore.meta.objects import Obj, annotations_of, get_path, name_of
 HOLDER = 'storage.kubeling.dev/held-by'
 """Annotation of a PersistentVolume: its `Holder`, as `STORE` or `STORE/FOLDER`."""
 ANY_STORE = '*'
-"""The store of a directory on a network file system, which several machines may have mounted."""
+"""The store of files that several machines may have: those on a network file system, or of a ReadOnlyMany volume."""
 NODE_FOLDER = re.compile(r'node-[0-9]+')
 """The names of the nodes' folders in a cluster's data directory."""
 ROOT = 'root'
 """The name of a private node's root directory in its folder."""
-OF_EACH_NODE = tuple(map(PurePosixPath, (
+OF_EACH_NODE = (
     '/bin', '/boot', '/dev', '/etc/alternatives', '/etc/cni', '/etc/group', '/etc/hostname', '/etc/hosts',
     '/etc/kubernetes', '/etc/localtime', '/etc/machine-id', '/etc/os-release', '/etc/passwd', '/etc/pki',
     '/etc/resolv.conf', '/etc/ssl/certs', '/etc/timezone', '/lib', '/lib64', '/proc', '/run', '/sbin', '/sys',
     '/usr/bin', '/usr/lib', '/usr/lib64', '/usr/sbin', '/usr/share/ca-certificates', '/usr/share/zoneinfo', '/usr/src',
     '/var/lib/kubelet', '/var/lock', '/var/log/containers', '/var/log/pods', '/var/run',
-)))  # fmt: skip
+)  # fmt: skip
 """The paths that describe or serve a node. A volume in or above one of them shows its pod's node, and has no holder."""
 
 
@@ -57,7 +57,8 @@ def normal_path(path: str) -> PurePosixPath:
 
 
 def is_of_each_node(path: PurePosixPath) -> bool:
-    return any(path.is_relative_to(own) or own.is_relative_to(path) for own in OF_EACH_NODE)
+    top = f'{path}/'.replace('//', '/')
+    return any(top.startswith(f'{own}/') or own.startswith(top) for own in OF_EACH_NODE)
 
 
 def held_path(volume: Obj) -> PurePosixPath | None:

@@ -19,7 +19,7 @@ STORE_KEY = 'storage.kubeling.dev/store'
 CAPACITY_ANNOTATION = 'storage.kubeling.dev/capacity'
 """Annotation of a node: the bytes that the volumes of its store may add up to."""
 OWN_ROOT = 'storage.kubeling.dev/own-root'
-"""Annotation of a node whose host paths lie in a root directory of its own, rather than on its machine."""
+"""Annotation of a node whose host paths lie in a root directory of its own: the name of the folder that has it."""
 SIMULATED_STORE = 'simulated'
 """The id of the volume store of simulated nodes. Its volumes exist only as objects."""
 

@@ -92,7 +92,8 @@ class VolumeKeeper:
         """Open the store and announce it. Raises OSError."""
         self._id, size = self.store.open(self._env.new_uid()[-12:])
         capacity = str(quantity.value(self._config.volume_capacity or size))
-        self._announce({STORE_KEY: self._id}, {CAPACITY_ANNOTATION: capacity, OWN_ROOT: 'true' if self._root else None})
+        folder = self._config.data_dir.name if self._root else None
+        self._announce({STORE_KEY: self._id}, {CAPACITY_ANNOTATION: capacity, OWN_ROOT: folder})
 
     async def run(self) -> None:
         """Reconcile the node's volumes until cancelled. Raises OSError if the store cannot be opened."""

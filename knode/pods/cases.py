@@ -25,6 +25,10 @@ class GapCase(Enum):
     )
     SHM_OVERFULL = Gap.VOLUMES, 'Its /dev/shm held more than 64 MiB. Mount an emptyDir with the medium Memory there.'
     MEMORY_VOLUME_OVERFULL = Gap.VOLUMES, 'An emptyDir in memory held more than its sizeLimit. Raise that limit.'
+    SIBLINGS_VOLUME = (
+        Gap.VOLUMES,
+        "It found its claim's files on another node, which Kubernetes would not. Give the volume a nodeAffinity.",
+    )
     SHARED_CLAIM = (
         Gap.BUILT_IN_FEATURES,
         'It has a ReadWriteMany claim of the built-in provisioner. Many refuse that mode.',

@@ -40,6 +40,7 @@ from knode.pods.watches import OnChange, Ref
 from knode.runtime.driver import DEFAULT_DRIVER, RuntimeDriver
 
 if TYPE_CHECKING:
+    from knode.localvolumes.holding import Holders
     from knode.pods.csi.volumes import CsiVolumes
     from knode.pods.state import PodState
     from knode.runtime.node_root import NodeRoot
@@ -149,6 +150,8 @@ class NodeServices:
     """HOST:PORT of a name server of the cluster, for pods whose resolv.conf cannot name it; empty: there is none."""
     store: VolumeStore | None = None
     """The store that holds the volumes of the built-in provisioner."""
+    holders: Holders | None = None
+    """Finds the directories of hand-made volumes; None on a simulated machine."""
     logs: LogCollector | None = None
     root: Path | None = None
     """The directory that stands for `/` in the host paths of a simulated machine."""

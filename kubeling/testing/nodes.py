@@ -75,7 +75,7 @@ class SimulatedNode(Node):
         self._machine.driver.end(uid, name, code)
 
     def _relocatable(self, member: tarfile.TarInfo) -> tarfile.TarInfo:
-        if member.issym() and member.linkname.startswith(f'{self._config.data_dir}/'):
+        if member.issym() and member.linkname.startswith(f'{self._config.data_dir.parent}/'):  # or another node's
             member.linkname = os.path.relpath(member.linkname, (self._config.data_dir / member.name).parent)
         return member
 

@@ -15,6 +15,7 @@ from kapi.authz.node import LEASE_NAMESPACE, node_of
 from kapi.errors import NotFound
 from kapi.storage.cache import Cache
 from kcore.contracts import simulation
+from kcore.contracts.holders import HOLDER, held_path
 from kcore.contracts.nodelabels import is_reserved_label
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.features import ungated
@@ -31,6 +32,7 @@ CLAIM_FIELDS: dict[str, set[str]] = {
     'status': {'capacity', 'conditions', 'allocatedResources', 'allocatedResourceStatuses'},
 }
 """The fields of a PersistentVolumeClaim that a node may change."""
+VOLUME_FIELDS: dict[str, set[str]] = {'metadata': {'resourceVersion', 'managedFields', 'annotations'}, 'spec': set()}
 CLAIM_STATUSES = {
     'resourceClaimStatuses': 'resource claim statues',  # upstream's spelling
     'extendedResourceClaimStatus': 'extended resource claim status',
@@ -49,8 +51,8 @@ class NodeRestriction(Plugin):
         self._authz = authz
 
     def may_change(self, a: Attributes) -> bool:
-        """Nothing is changed. But a claim is compared whole, so it needs the defaults that come with a copy."""
-        return a.kind.resource.plural == 'persistentvolumeclaims' and self.may_refuse(a)
+        """Nothing is changed. But claims and volumes are compared whole, so they need the defaults of a copy."""
+        return a.kind.resource.plural in {'persistentvolumeclaims', 'persistentvolumes'} and self.may_refuse(a)
 
     def may_refuse(self, a: Attributes) -> bool:
         return NODES_GROUP in a.user.groups or a.user.name == simulation.SIMULATOR_USER
@@ -181,6 +183,8 @@ def _check_without_look_up(a: Attributes, node: str) -> None:
             )
         case ('', 'persistentvolumeclaims'):
             _check_claim(a, node)
+        case ('', 'persistentvolumes') if a.operation == 'UPDATE' and not a.subresource:
+            _check_volume(a, node)
         case ('certificates.k8s.io', 'podcertificaterequests'):
             raise a.forbidden(f'unexpected operation {a.operation}')
         case ('certificates.k8s.io', 'certificatesigningrequests') if a.operation == 'CREATE':
@@ -236,13 +240,27 @@ def _check_claim(a: Attributes, node: str) -> None:
     """Allow a node to report the resize of a volume, and to change nothing else of a claim."""
     if a.subresource != 'status':
         raise a.forbidden('may only update PVC status')
-    changed = []
-    for part, allowed in CLAIM_FIELDS.items():
-        new, old = ((claim or {}).get(part) or {} for claim in (a.obj, a.old))
-        changed += [f'{part}.{field}' for field in sorted({*new, *old} - allowed) if _differ(new, old, field)]
+    changed = _changed_fields(a, CLAIM_FIELDS)
     if changed:
         others = 'fields other than status.quantity and status.conditions'
         raise a.forbidden(f'node "{node}" is not allowed to update {others}: {", ".join(changed)}')
+
+
+def _check_volume(a: Attributes, node: str) -> None:
+    """Allow a node to record the holder of a hand-made volume that has none, and to change nothing else."""
+    new, old = (annotations_of(volume or {}) for volume in (a.obj, a.old))
+    keys = {key for key, _ in new.items() ^ old.items()}
+    may_record = not old.get(HOLDER) and held_path(a.old or {}) is not None
+    if _changed_fields(a, VOLUME_FIELDS) or keys - ({HOLDER} if may_record else set()):
+        raise a.forbidden(f'node "{node}" can only add the annotation {HOLDER} to a hostPath or local volume')
+
+
+def _changed_fields(a: Attributes, allowed_by_part: dict[str, set[str]]) -> list[str]:
+    changed = []
+    for part, allowed in allowed_by_part.items():
+        new, old = ((obj or {}).get(part) or {} for obj in (a.obj, a.old))
+        changed += [f'{part}.{field}' for field in sorted({*new, *old} - allowed) if _differ(new, old, field)]
+    return changed
 
 
 def _check_signing_request(a: Attributes, node: str) -> None:

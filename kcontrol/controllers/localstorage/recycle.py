@@ -15,6 +15,7 @@ from kcontrol.controllers.localstorage.released import VolumeInUse, confirm_unus
 from kcontrol.controllers.localstorage.stores import RETRY, VolumeRefusal, is_ready, nodes_of, order
 from kcontrol.controllers.volumebinder.plan import recycled_directory
 from kcontrol.volumes import BOUND_BY_CONTROLLER, by_used_claim, is_reachable_from
+from kcore.contracts.holders import HOLDER, folder_of_node, holder_of
 from kcore.contracts.localvolumes import (
     LOCALVOLUMES,
     OWN_ROOT,
@@ -138,9 +139,20 @@ def _places(c: Ctx, volume: Obj, store: str) -> dict[str, str]:
     return {uid_of(n): name_of(n) for n in nodes if is_reachable_from(volume, name_of(n), labels_of(n))} or {store: ''}
 
 
+def _check_holder(c: Ctx, volume: Obj) -> None:
+    """Refuse a volume that lies in the root directory of a removed node. Its next claim would find the files."""
+    holder = holder_of(volume)
+    if holder and holder.folder and holder.folder not in map(folder_of_node, nodes_of(c, holder.store)):
+        raise VolumeRefusal(
+            f'its directory lies in the folder {holder.folder} of a removed node; '
+            f'delete the files there, and remove the annotation {HOLDER}'
+        )
+
+
 async def _recycle(c: Ctx, volume: Obj, prefix: str, stores: list[str]) -> None:
     if not stores:
         raise VolumeRefusal('no node has its directory')
+    _check_holder(c, volume)
     path = status_of(c.get(LOCALVOLUMES, name_of(volume)) or {}).get('path') or recycled_directory(volume)
     places = {prefix + name: (store, node) for store in stores for name, node in _places(c, volume, store).items()}
     orders = {name: c.get(LOCALVOLUMES, name) for name in places}
@@ -159,6 +171,7 @@ async def _recycle(c: Ctx, volume: Obj, prefix: str, stores: list[str]) -> None:
 async def _make_available(c: Ctx, volume: Obj) -> None:
     # A reservation that a user made stays, for the next claim of that name.
     ref = None if annotations_of(volume).get(BOUND_BY_CONTROLLER) else {'uid': None, 'resourceVersion': None}
-    change = {'spec': {'claimRef': ref}, 'metadata': {'annotations': {BOUND_BY_CONTROLLER: None, USED_IN: None}}}
+    notes = dict.fromkeys((BOUND_BY_CONTROLLER, USED_IN, HOLDER))
+    change = {'spec': {'claimRef': ref}, 'metadata': {'annotations': notes}}
     await c.patch(PERSISTENTVOLUMES, volume, change)
     c.event(volume, 'Normal', 'VolumeRecycled', 'Volume recycled')

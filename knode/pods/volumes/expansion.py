@@ -13,6 +13,7 @@ from functools import partial
 import structlog
 
 from kclient.errors import ClientError
+from kcore import presence
 from kcore.contracts.localvolumes import store_of
 from kcore.meta import quantity
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS
@@ -165,10 +166,13 @@ class Expansions:
         if 'csi' in persistent['spec'] and self._host.csi is not None:
             await self._host.csi.expand(self._state.pod, volume, persistent, quantity.value(size))
             return
-        _, found = await local.find(self._host, persistent)
+        path = self._state.paths.volumes / volume['name']
+        if presence.is_symlink(path):  # only a disk is mounted there. A directory may be another node's
+            return
+        _, found = await local.find(self._host.node_root, persistent)
         if stat.S_ISBLK(found.st_mode) and not claims.is_block(persistent):
             disk = local.disk_of(self._state, persistent, found, read_only=False)
-            await as_root(partial(disks.expand, disk, str(self._state.paths.volumes / volume['name'])))
+            await as_root(partial(disks.expand, disk, str(path)))
 
     async def _fail(self, name: str, claim: Obj, size: str, error: Exception) -> None:
         """Record a failure in the claim. Raises ExpansionError, unless the volume only has to stay as it is."""

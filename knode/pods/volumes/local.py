@@ -3,25 +3,29 @@
 Source: pkg/volume/local.
 """
 
+from __future__ import annotations
+
 import os
 import re
 import stat
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kcore.meta.objects import Obj, name_of
 from knode.localvolumes.disks import Disk
 from knode.node.errors import VolumeError
-from knode.pods.host import NodeServices
 from knode.pods.state import PodState
 from knode.pods.volumes.filesystems import WHO_CAN, can_mount
+
+if TYPE_CHECKING:
+    from knode.localvolumes.holding import Root
 
 MISSING = "It is a path of the node's own root directory; --mount MACHINE_PATH:NODE_PATH adds one of the machine"
 
 
-async def find(host: NodeServices, persistent: Obj) -> tuple[Path, os.stat_result]:
+async def find(root: Root | None, persistent: Obj) -> tuple[Path, os.stat_result]:
     """The path by which a pod's volume leads to a `local` volume, and the file there. Raises NodeError, OSError."""
     path = persistent['spec']['local']['path']
-    root = host.node_root
     try:
         if root is None:
             return Path(path), os.stat(path)

@@ -185,7 +185,8 @@ class VolumeView:
                     propagation='HostToContainer',  # so an unmount in the view does not reach the pod
                 )
                 mount = mount_options.applied_to(mount, host.env.disk, state, volume['name'])
-                mounts += self._root.container_mounts(mount, in_node) if in_node else [mount]
+                of_sibling = host.holders.sibling_mounts(mount) if host.holders is not None else []
+                mounts += self._root.container_mounts(mount, in_node) if in_node else of_sibling[:1] or [mount]
         return mounts, links
 
 

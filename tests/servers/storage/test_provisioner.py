@@ -15,7 +15,8 @@ from kcontrol.controllers import CONTROLLERS
 from kcontrol.controllers.localstorage.snapshots import SNAPSHOTS
 from kcontrol.kinds import STORAGECLASSES
 from kcontrol.scheduler.cycle import run_scheduler
-from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES, SIMULATED_STORE, SNAPSHOTCONTENTS, STORE_KEY
+from kcore.contracts.holders import HOLDER
+from kcore.contracts.localvolumes import DRIVER, LOCALVOLUMES, OWN_ROOT, SIMULATED_STORE, SNAPSHOTCONTENTS, STORE_KEY
 from kcore.meta.gvk import EVENTS, NODES, PODS, SERVICEACCOUNTS
 from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS as CLAIMS
 from kcore.meta.gvk import PERSISTENTVOLUMES as VOLUMES
@@ -453,6 +454,50 @@ def test_simulated_nodes_get_volumes_and_snapshots_without_directories(play):
         for gone in ((PODS, 'c'), (CLAIMS, 'c'), (SNAPSHOTS, 's')):
             await site.delete(*gone)
         assert await site.is_empty()
+
+
+def test_the_pods_of_a_hand_made_volume_stay_on_the_machine_that_holds_it(play):
+    @play
+    async def _(site):
+        await site.hand_made()
+        store = (await site.api.get(NODES, 'a1'))['metadata']['labels'][STORE_KEY]
+        await site.api.patch(VOLUMES, 'old', {'metadata': {'annotations': {HOLDER: f'{store}/node-1'}}})
+        await site.node('simulated', **{STORE_KEY: SIMULATED_STORE})
+        placed = [await site.use('c', node, node) for node in ('a2', 'simulated', 'b')]
+        assert placed == ['a2', 'simulated', None]
+        assert "not on the machine that has a PersistentVolume's data" in await site.events('FailedScheduling')
+        await site.api.patch(VOLUMES, 'old', {'metadata': {'annotations': {HOLDER: '*'}}})
+        await asyncio.sleep(12)
+        assert (await site.get(PODS, 'b'))['spec']['nodeName'] == 'b'
+
+
+def test_a_retained_volume_is_given_to_a_waiting_claim_only_on_the_machine_that_holds_it(play):
+    @play
+    async def _(site):
+        late = {'provisioner': 'kubernetes.io/no-provisioner', 'volumeBindingMode': 'WaitForFirstConsumer'}
+        await site.make(STORAGECLASSES, 'late', **late)
+        spec = {'capacity': {'storage': '1Gi'}, 'accessModes': ['ReadWriteOnce'], 'hostPath': {'path': '/mnt/a'}}
+        store = (await site.api.get(NODES, 'b'))['metadata']['labels'][STORE_KEY]
+        meta = {'name': 'old', 'annotations': {HOLDER: store}}
+        await site.api.create(VOLUMES, {'metadata': meta, 'spec': spec | {'storageClassName': 'late'}})
+        await site.claim('c', storageClassName='late')
+        assert [await site.use('c', node, node) for node in ('a1', 'b')] == [None, 'b']
+
+
+def test_a_volume_in_the_root_of_a_removed_node_is_not_recycled_and_a_recycled_one_has_no_holder(play):
+    @play
+    async def _(site):
+        file = await site.hand_made()
+        store = (await site.api.get(NODES, 'a1'))['metadata']['labels'][STORE_KEY]
+        await site.api.patch(VOLUMES, 'old', {'metadata': {'annotations': {HOLDER: f'{store}/node-2'}}})
+        await site.delete(CLAIMS, 'c')
+        assert 'lies in the folder node-2 of a removed node' in await site.events('VolumeFailedRecycle')
+        assert file.exists()
+        await site.api.patch(NODES, 'a2', {'metadata': {'annotations': {OWN_ROOT: 'node-2'}}})
+        await asyncio.sleep(6)
+        volume = await site.api.get(VOLUMES, 'old')
+        assert volume['status']['phase'] == 'Available'
+        assert HOLDER not in volume['metadata'].get('annotations', {})
 
 
 def test_recycle_does_not_guess_the_machine_of_an_unused_volume(play, tmp_path):

@@ -12,8 +12,9 @@ from knode.pods.state import PodState
 from knode.pods.volumes import claims
 from knode.pods.volumes.types.csi import csi
 from knode.pods.volumes.types.empty_dir import empty_dir
-from knode.pods.volumes.types.host_path import mount, of_machine
-from knode.pods.volumes.types.local import directory, local
+from knode.pods.volumes.types.hand_made import hand_made, simulated
+from knode.pods.volumes.types.host_path import of_machine
+from knode.pods.volumes.types.local import directory
 from knode.pods.volumes.types.nfs import nfs
 from knode.pods.volumes.types.volume import Volume, volumes_used_as
 
@@ -76,18 +77,16 @@ def _uses(state: PodState, namespace: str, name: str) -> bool:
 async def _set_up(volume: Volume, persistent: Obj) -> None:
     name = name_of(persistent)
     spec = persistent['spec']
-    if volume.host.root is not None and 'hostPath' not in spec:  # a simulated machine mounts every kind
-        await mount(volume, {'path': f'/.volumes/{name}'})
+    if volume.host.root is not None:
+        simulated(volume, persistent, volume.host.root)
     elif store_of(persistent) == SIMULATED_STORE:
         await empty_dir(volume)
     elif 'csi' in spec:
         await csi(volume, persistent)
-    elif 'hostPath' in spec:
-        await mount(volume, spec['hostPath'])
     elif 'local' in spec and store_of(persistent):
         await _of_store(volume, persistent)
-    elif 'local' in spec:
-        await local(volume, persistent)
+    elif 'hostPath' in spec or 'local' in spec:
+        await hand_made(volume, persistent)
     elif 'nfs' in spec:
         await nfs(volume, persistent)
     else:

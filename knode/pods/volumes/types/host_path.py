@@ -9,10 +9,11 @@ import errno
 import os
 import stat
 from collections.abc import Callable, Mapping
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
 from kcore import presence
+from kcore.contracts.holders import is_of_each_node, normal_path
 from kcore.meta.objects import Obj
 from knode.logs.directory import OWN_LOG_FOLDERS, VAR_LOG
 from knode.node.errors import VolumeError, os_text
@@ -22,7 +23,8 @@ from knode.pods.volumes.types.volume import Volume
 from knode.runtime.tracer.filesystem import stored
 
 if TYPE_CHECKING:
-    from knode.runtime.node_root import CreateIfMissing, NodeRoot
+    from knode.localvolumes.holding import Root
+    from knode.runtime.node_root import CreateIfMissing
 
 HOST_KINDS: Mapping[str, tuple[Callable[[int], bool], str]] = {
     **dict.fromkeys(('Directory', 'DirectoryOrCreate'), (stat.S_ISDIR, 'a directory')),
@@ -40,16 +42,50 @@ REFUSED = (
 
 
 async def host_path(volume: Volume) -> None:
+    await _warn_if_elsewhere(volume)
     await mount(volume, volume.source)
 
 
-async def mount(volume: Volume, source: Obj) -> None:
-    """Check or create the path of a `hostPath` source, and make the volume lead to it."""
+async def _warn_if_elsewhere(volume: Volume) -> None:
+    """Warn a pod that is about to get a new path, although a sibling node or the machine has files there."""
+    root = volume.host.node_root
+    holders = volume.host.holders if root is not None else None
+    is_made = volume.is_used and (volume.source.get('type') or '') in CREATED
+    if root is None or holders is None or not is_made or volume.is_of_daemon:
+        return
+    path = normal_path(volume.source['path'])
+    if is_of_each_node(path) or holders.on_machine(path) or not is_missing(str(root.outside(str(path)))):
+        return
+    own, *others = holders.roots()
+    sibling = next((copy.folder for copy in await holders.copies(path, others) if copy.has_files), '')
+    if not (sibling or holders.has_files(Path(path))):
+        return
+    [here] = await holders.copies(path, [own])  # a link, or a pod's mount, can lead to what the disk does not show
+    if not here.path:
+        warn_of_empty(volume, path, sibling)
+
+
+def warn_of_empty(volume: Volume, path: PurePosixPath, sibling: str = '') -> None:
+    """Tell a pod that its path is new, although this sibling node, or else the machine, has files there."""
+    if sibling:
+        remedy = 'Use a PersistentVolumeClaim, or keep the pod on that node with a nodeSelector'
+    else:
+        remedy = f'`kctl cluster restart --mount {path}:{path}` gives them to the nodes'
+    text = f'{path} is new and empty on this node, although {sibling or "the machine"} has files there. {remedy}'
+    volume.host.emit(volume.pod, 'Warning', 'HostPathIsEmpty', text)
+
+
+async def mount(volume: Volume, source: Obj, root: Root | None = None) -> None:
+    """Check or create the path of a `hostPath` source, and make the volume lead to it.
+
+    root:  the root directory that has the path, if not the node's own.
+    """
     path = source['path']
     kind = source.get('type') or ''
     host = volume.host
-    if host.node_root is not None:
-        target = await _of_node(host.node_root, path, kind)
+    root = root or host.node_root
+    if root is not None:
+        target = await _of_node(root, path, kind)
     elif host.root is not None:  # a simulated machine has every path
         target = of_machine(host.root / path.lstrip('/'), '')
     elif host.log_directory is not None and below_logs(path):
@@ -57,14 +93,14 @@ async def mount(volume: Volume, source: Obj) -> None:
         _check(path, kind or ('' if presence.exists(target) else 'Directory'), _mode(target))
     else:
         try:
-            is_new = _is_missing(path)
+            is_new = is_missing(path)
             target = of_machine(Path(path), kind)
             if is_new and volume.state.driver.capabilities.is_traced:
                 stored.give_to_root(target)
         except OSError as e:
             if e.errno not in {errno.EACCES, errno.EPERM, errno.EROFS}:
                 raise
-            if kind or not _is_only_read(volume) or not _is_missing(path):
+            if kind or not _is_only_read(volume) or not is_missing(path):
                 raise VolumeError(f'{os_text(e)}. {REFUSED}') from e
             target = volume.state.paths.root / '.empty'  # what the pod would see in the new directory
             host.env.disk.mkdir(target, 0o755)
@@ -79,7 +115,7 @@ def below_logs(path: str) -> str:
     )
 
 
-async def _of_node(root: NodeRoot, path: str, kind: str) -> Path:
+async def _of_node(root: Root, path: str, kind: str) -> Path:
     try:
         async with root.open(path, CREATED.get(kind, '')) as found:
             _check(path, kind, os.fstat(found.fd).st_mode)
@@ -114,7 +150,7 @@ def _is_only_read(volume: Volume) -> bool:
     return all(m.get('readOnly') for m in mounts if m['name'] == volume.spec['name'])
 
 
-def _is_missing(path: str) -> bool:
+def is_missing(path: str) -> bool:
     """Whether a path is known not to exist. That is unknown behind a directory that the agent may not enter."""
     try:
         os.lstat(path)

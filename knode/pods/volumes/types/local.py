@@ -1,10 +1,13 @@
 """`local`: a hand-made PersistentVolume that is a directory, a raw block device, or a file system on a block device."""
 
+from __future__ import annotations
+
 import contextlib
 import os
 import stat
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from kcore.meta.objects import Obj, get_path
 from knode.localvolumes import disks
@@ -15,15 +18,20 @@ from knode.pods.volumes.local import disk_of, find
 from knode.pods.volumes.types.groups import apply_group, checks_every_file, first_use
 from knode.pods.volumes.types.volume import Volume
 
+if TYPE_CHECKING:
+    from knode.localvolumes.holding import Root
 
-async def local(volume: Volume, persistent: Obj) -> None:
+
+async def local(volume: Volume, persistent: Obj, root: Root | None = None) -> None:
+    """Set up the volume. root: the root directory that has its path, if not the node's own."""
+    root = root or volume.host.node_root
     path = persistent['spec']['local']['path']
-    target, found = await find(volume.host, persistent)
+    target, found = await find(root, persistent)
     if claims.is_block(persistent):
         check_device(path, found)
         volume.lead_to(target)
     elif stat.S_ISDIR(found.st_mode):
-        await directory(volume, persistent, target, path)
+        await directory(volume, persistent, target, root)
     elif not stat.S_ISBLK(found.st_mode):
         raise VolumeError(f'{path}: only directory and block device are supported')
     elif volume.is_used:  # a kubelet does not format a disk that no container uses
@@ -38,17 +46,16 @@ def check_device(path: str, found: os.stat_result) -> None:
         raise VolumeError(f"the agent's user does not own the block device {path}. Change its owner, or run as root")
 
 
-async def directory(volume: Volume, persistent: Obj, target: Path, in_node: str = '') -> None:
+async def directory(volume: Volume, persistent: Obj, target: Path, root: Root | None = None) -> None:
     """Set up a directory with its `mountOptions` and the pod's `fsGroup`.
 
-    in_node:  its path in the node's root directory, if it lies there.
+    root:  the root directory in which it lies, if any.
     """
     options = mount_options.options_of(persistent)
     mount_options.keep(volume.host, volume.state, volume.spec['name'], options)
-    root = volume.host.node_root if in_node else None
     async with first_use(volume, target) as is_first:
         if is_first and 'ro' not in options:
-            async with root.open(in_node) if root else contextlib.nullcontext() as opened:
+            async with root.open(persistent['spec']['local']['path']) if root else contextlib.nullcontext() as opened:
                 await apply_group(volume, str(target), opened)
         volume.lead_to(target)
 

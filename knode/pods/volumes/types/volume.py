@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from kcore.meta.gvk import Resource
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, controller_of
 from knode.node.linux.userns import UserIdMode
 from knode.pods.host import NodeServices
 from knode.pods.model import containers_of
@@ -69,6 +69,11 @@ class Volume:
         self.host.env.disk.mkdir(self.path.parent)
         self.path.unlink(missing_ok=True)
         self.path.symlink_to(target)
+
+    @property
+    def is_of_daemon(self) -> bool:
+        """Whether the pod belongs to a DaemonSet, which expects each node to have files of its own."""
+        return (controller_of(self.pod) or {}).get('kind') == 'DaemonSet'
 
     @property
     def fs_group(self) -> int | None:

@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 import yaml
 
+from kcore.contracts.holders import HOLDER
 from kcore.contracts.localvolumes import LOCALVOLUMES
 from tests.lab.waiting import until
 from tests.support.hush import hushed
@@ -77,6 +78,30 @@ async def test_a_node_reads_the_persistent_volumes_whose_files_it_is_to_delete(
     for name, status in (('kept', 403), ('deleted', 404), ('order', 403), ('recycled', 404)):
         assert (await one.get(f'/api/v1/persistentvolumes/{name}')).status == status, name
         assert (await two.get(f'/api/v1/persistentvolumes/{name}')).status == 403, name
+
+
+async def test_a_node_records_the_holder_of_its_pods_hand_made_volume_once_and_changes_nothing_else(
+    nodes: Any, api: Any
+) -> None:
+    async def status(node: Any, name: str, change: dict[str, Any]) -> int:
+        return (await node.patch(f'/api/v1/persistentvolumes/{name}', change)).status
+
+    one, two = nodes
+    for name, source in (('v', {'hostPath': {'path': '/mnt/data'}}), ('nfs', {'nfs': {'server': 's', 'path': '/a'}})):
+        spec = {'accessModes': ['ReadWriteOnce'], 'capacity': {'storage': '1'}, **source}
+        spec['claimRef'] = {'namespace': 'default', 'name': name}
+        await api.post('/api/v1/persistentvolumes', {'metadata': {'name': name}, 'spec': spec})
+        volumes = [{'name': 'v', 'persistentVolumeClaim': {'claimName': name}}]
+        assert (await api.post(f'{CORE}/pods', pod(name, 'n1', volumes=volumes))).status == 201
+    record = {'metadata': {'annotations': {HOLDER: 's/node-1'}}}
+    assert await status(two, 'v', record) == 403
+    assert await status(one, 'nfs', record) == 403
+    assert await status(one, 'v', record | {'spec': {'persistentVolumeReclaimPolicy': 'Recycle'}}) == 403
+    for meta in ({'annotations': {'other': 'x'}}, {'labels': {'a': 'b'}}, {'finalizers': None}):
+        assert await status(one, 'v', {'metadata': meta}) == 403, meta
+    assert await status(one, 'v', record) == 200
+    for value in ('s/node-2', None):
+        assert await status(one, 'v', {'metadata': {'annotations': {HOLDER: value}}}) == 403, value
 
 
 async def test_a_node_reads_the_attachments_and_secrets_of_its_own_csi_volumes(nodes: Any, api: Any) -> None:

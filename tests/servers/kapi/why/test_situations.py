@@ -12,6 +12,8 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
 from kclient.errors import ApiError
+from kcore.contracts.holders import HOLDER
+from kcore.contracts.localvolumes import STORE_KEY
 from kcore.contracts.machines import UID_LABEL
 from kcore.meta.gvk import CONFIGMAPS, DEPLOYMENTS, NODES, PODS
 from kcore.meta.objects import name_of, owner_ref
@@ -360,6 +362,21 @@ async def test_a_pod_whose_volume_was_on_a_removed_node_hears_how_to_get_it_back
         await stage.says(
             'pod/x', 'is no longer in the cluster', 'hostname=km3', 'join that machine', 'give the data up'
         )
+
+
+async def test_a_pod_whose_host_path_volume_lies_on_another_machine_hears_how_to_start_without_it():
+    size = {'accessModes': ['ReadWriteOnce'], 'storageClassName': ''}
+    volume = size | {'capacity': {'storage': '1Gi'}, 'hostPath': {'path': '/data'}}
+    here = {STORE_KEY: 'here'}
+    claimed = [{'name': 'v', 'persistentVolumeClaim': {'claimName': 'data'}}]
+    async with Stage() as stage:
+        await stage.client.create(NODES, {'metadata': {'name': 'real', 'labels': here}})
+        await stage.set_up(
+            make('PersistentVolume', 'v', metadata={'annotations': {HOLDER: 'there'}}, spec=volume),
+            make('PersistentVolumeClaim', 'data', spec=size | {'resources': {'requests': {'storage': '1Gi'}}}),
+            pod({'volumes': claimed, 'nodeSelector': here}),
+        )
+        await stage.says('pod/x', 'has its files on one machine', f'kctl annotate pv NAME {HOLDER}-')
 
 
 async def test_a_webhook_that_refuses_leases_is_named_for_what_their_holders_would_do(cluster):

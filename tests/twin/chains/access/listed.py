@@ -41,6 +41,12 @@ LISTED = (
         consequences=(*_ONLY_THERE_FORBIDDEN, _OTHER_REVIEWS),
     ),
     Listed(
+        'A node may add the annotation',
+        here='^allowed: true',
+        given=r"system:node:n.*system:nodes.*'verb': 'patch'.*'persistentvolumes', 'subresource': ''",
+        consequences=(*_ONLY_THERE_FORBIDDEN, _OTHER_REVIEWS),
+    ),
+    Listed(
         'An invalid client certificate fails',
         here='^response.code: 0',
         given="issuer='foreign'|'withheld'|usage='(server|any|encipherment)'|days_left=(-1|3)",

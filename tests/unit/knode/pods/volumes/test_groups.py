@@ -32,6 +32,7 @@ class Node:
             volume_view=None,
             root=None,
             store=None,
+            holders=None,
             is_paced=False,
         )
 

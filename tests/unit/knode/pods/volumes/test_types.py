@@ -54,7 +54,8 @@ def set_up(env, make_pod, make_state):
         api = Api(one={'k': '1', 'l': '2'})
         spec = {'claimRef': {'uid': 'u'}, 'capacity': {'storage': '1'}, **(persistent or {})}
         api.persistent = {'metadata': {'name': 'pv', 'annotations': notes}, 'spec': spec}
-        services = dict.fromkeys(('csi', 'node_root', 'volume_view', 'root', 'store', 'log_directory')) | node
+        lacking = ('csi', 'node_root', 'volume_view', 'root', 'store', 'holders', 'log_directory')
+        services = dict.fromkeys(lacking) | node
         host = SimpleNamespace(
             env=env, objects=api, memory=MemoryVolumes(), is_paced=False, states=tuple, node=dict, **services
         )
