@@ -43,7 +43,7 @@ class SiblingRoot:
         except PermissionError:  # a container's user has closed a directory on the way
             fd = await _open_as_root(opening)
         try:
-            resolved = '/' / Path(os.readlink(f'/proc/self/fd/{fd}')).relative_to(root)
+            resolved = '/' / PurePosixPath(os.readlink(f'/proc/self/fd/{fd}')).relative_to(root)
             if not self.is_on_disk(resolved):
                 raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
             yield OpenedPath(fd, str(resolved))
