@@ -124,8 +124,7 @@ class Holders:
 
     def roots(self) -> dict[str, Root]:
         """The root directories that this node can mount from, by their folders. Its own is the first."""
-        if self._root is None:
-            return {}
+        assert self._root is not None  # each path of a node without a root is `on_machine`
         others = roots_in(self._data) if NODE_FOLDER.fullmatch(self.folder) else {}
         others.pop(self.folder, None)
         return {self.folder: self._root} | {folder: self._as_sibling(root) for folder, root in others.items()}

@@ -146,7 +146,7 @@ async def test_each_node_of_the_machine_mounts_the_directory_that_the_first_has_
 
 
 async def test_a_file_is_found_like_a_directory(site):
-    await site.volume(type='FileOrCreate')
+    await site.volume(path='/of-a-claim.db', type='FileOrCreate')
     (await site.start('a/node-1')).write_text('data')
     assert (await site.start('a/node-2')).read_text() == 'data'
 
