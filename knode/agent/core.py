@@ -59,6 +59,7 @@ from knode.server.stats import StatsHandlers
 
 if TYPE_CHECKING:
     from knode.agent.handover import Handover
+    from knode.localvolumes.holding import Holders
     from knode.pods.csi.volumes import CsiVolumes
 
 log = structlog.get_logger('knode.agent')
@@ -72,6 +73,14 @@ def _csi_volumes(config: NodeConfig, client: Client, platform: Platform) -> CsiV
     from knode.pods.csi.volumes import CsiVolumes  # noqa: PLC0415 — only the private mode needs it
 
     return CsiVolumes(config, client, platform.node_root)
+
+
+def _holders(config: NodeConfig, client: Client, platform: Platform) -> Holders | None:
+    if platform.root is not None:
+        return None
+    from knode.localvolumes.holding import Holders  # noqa: PLC0415 — a simulated machine does not need it
+
+    return Holders(config, client, platform.node_root)
 
 
 class AgentParts:
@@ -202,6 +211,7 @@ class AgentParts:
             cluster_domain=config.cluster_domain,
             pod_network=config.pod_network,
             store=self._volumes.store,
+            holders=_holders(config, client, platform),
             node_network=platform.networks.node if platform.networks else None,
             logs=self._logs.collector,
             root=platform.root,

@@ -99,8 +99,9 @@ class Mounts:
         """Add the mounts for a volume. Those that the node adds come first, so that the container's own cover them."""
         root = self._host.node_root
         path = root.inside(Path(mount.source)) if root is not None else ''
-        if root is not None and path:
-            own, *inner = root.container_mounts(mount, path)
+        in_root = root.container_mounts(mount, path) if root is not None and path else self._of_sibling(mount)
+        if in_root:
+            own, *inner = in_root
             mounts[:] = [*inner, *mounts, own]
             return
         logs = self._logs(mount, f'{volume["hostPath"]["path"]}/{mount.sub_path}') if 'hostPath' in volume else []
@@ -109,6 +110,9 @@ class Mounts:
         else:
             _prepare(state, mount, volume['name'], container)
             mounts.append(mount)
+
+    def _of_sibling(self, mount: Mount) -> list[Mount]:
+        return self._host.holders.sibling_mounts(mount) if self._host.holders is not None else []
 
     def _check(self, m: Obj, known: Mapping[str, Obj], can: Capabilities) -> None:
         name = m['name']
