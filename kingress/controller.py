@@ -4,6 +4,7 @@ import asyncio
 from contextlib import suppress
 from functools import partial
 from typing import NoReturn
+from weakref import WeakValueDictionary
 
 from kclient.api import Client
 from kclient.catchup import answer_questions
@@ -27,6 +28,7 @@ from kingress.plan.routes import plan_gateways
 from kingress.plan.shares import ProxyQuota
 from kingress.proxy.pool import BackendPool, Dial
 from kingress.proxy.server import CONNECTIONS_MAX, ProxyServer
+from kingress.routing.rates import ClientCounts
 from kingress.routing.table import Address
 from kingress.writer import NAME, Writer
 
@@ -90,6 +92,7 @@ class Controller:
         self._stores[CONFIGMAPS] = Store({})
         self._has_config_maps = False
         self._unbound: dict[tuple[str, Address], OSError] = {}
+        self._client_counts: WeakValueDictionary[str, ClientCounts] = WeakValueDictionary()
         self._plan = self._next = self._empty_plan(ProxyQuota({}))
         """The plan in use. It serves until the next one is complete."""
         self._writer: Writer | None = None
@@ -156,6 +159,7 @@ class Controller:
             self.gaps.record_case,
             self._domain,
             self._localhost_port,
+            self._client_counts,
         )
 
     async def _new_plan(self) -> RoutingPlan:

@@ -14,6 +14,7 @@ from kcore.meta.gvk import SECRETS
 from kcore.meta.objects import Obj, namespace_of
 from kingress.plan import values
 from kingress.plan.model import RoutingPlan, service_key
+from kingress.plan.reader import own_key
 from kingress.plan.served import Served
 from kingress.plan.specs import hosts_of
 from kingress.routing import certificates, filters, forwardauth, paths, variables
@@ -58,16 +59,10 @@ class Authentication:
         except ValueError as e:
             raise ValueError(f'{name}: {e}') from None
 
-    def _own_key(self, reference: str) -> str:
-        name = reference.removeprefix(f'{self._namespace}/')
-        if not name or '/' in name:
-            raise ValueError(f'must name an object in namespace {self._namespace}')
-        return f'{self._namespace}/{name}'
-
     def by_certificate(self, secret: str) -> ClientCheck:
         """The filter for `auth-tls-secret`."""
         plan = self._plan
-        key = self._own_key(secret)
+        key = own_key(self._ingress, secret)
         authorities = plan.authorities('Secret', key)
         has_list = 'ca.crl' in (plan.get(SECRETS, key) or {}).get('data', {})
         revocations = certificates.revocations(plan.secret(key, 'ca.crl')) if has_list else b''
@@ -108,7 +103,8 @@ class Authentication:
         )
 
     def _listed_headers(self, reference: str) -> dict[str, str]:
-        return {name.lower(): value.strip() for name, value in self._plan.config(self._own_key(reference)).items()}
+        listed = self._plan.config(own_key(self._ingress, reference))
+        return {name.lower(): value.strip() for name, value in listed.items()}
 
     def _locate(self, url: SplitResult, served: Served, limits: RuleLimits) -> forwardauth.Locate:
         """Decide where an `auth-url` leads: to a rule of the ingress, to a Service, or to an address.

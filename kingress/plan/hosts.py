@@ -9,7 +9,7 @@ from dataclasses import replace
 from kcore.meta.objects import Obj, key_of, namespace_of, spec_of, uid_of
 from kingress.plan.annotations import Annotations
 from kingress.plan.model import RoutingPlan
-from kingress.plan.specs import PREFIX, hosts_of, paths_of
+from kingress.plan.specs import ALL_REFUSED, PREFIX, hosts_of, paths_of
 from kingress.routing.clients import ClientCheck
 from kingress.routing.messages import Verifier
 from kingress.routing.table import BackendProtocol, StreamRoute
@@ -64,7 +64,7 @@ class HostSettings:
             if notes.passthrough and host not in self.streams and uid_of(ingress) not in self._plan.closed:
                 self.streams[host] = self._passthrough(host, ingress, notes, sharing)
         except ValueError as e:
-            self._plan.close(ingress, 'InvalidAnnotation', f'{e}. All requests get 503')
+            self._plan.close(ingress, 'InvalidAnnotation', f'{e}. {ALL_REFUSED}')
         if notes.closes_hosts or (notes.passthrough and uid_of(ingress) in self._plan.closed):
             self.closed_by[key] = ingress
 

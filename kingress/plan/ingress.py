@@ -1,6 +1,7 @@
 """All Ingresses of the built-in classes as one table, served on ports 80 and 443 of one address."""
 
 from collections import defaultdict
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -10,14 +11,18 @@ from kcore.meta.gvk import SERVICES
 from kcore.meta.objects import Obj, key_of, name_of, namespace_of, spec_of, uid_of
 from kingress.plan import localhost
 from kingress.plan.addresses import Frontend
+from kingress.plan.aliases import with_aliases
 from kingress.plan.annotations import Annotations
+from kingress.plan.balancing import Balancing
+from kingress.plan.canaries import Canaries, is_canary
 from kingress.plan.hosts import HostSettings
-from kingress.plan.model import Port, RoutingPlan, Unusable
-from kingress.plan.nginx import IGNORED_CANARY, NGINX, closing_refusals, served_classes
+from kingress.plan.model import Port, RoutingPlan, Unusable, service_of
+from kingress.plan.nginx import closing_refusals, served_classes
 from kingress.plan.served import Served
-from kingress.plan.specs import SPECIAL, hosts_of, paths_of
+from kingress.plan.specs import ALL_REFUSED, SPECIAL, hosts_of, paths_of
 from kingress.plan.tls import Certificates, Contexts
 from kingress.routing import certificates, filters, variables
+from kingress.routing.affinity import SessionCookie
 from kingress.routing.messages import Filter, Request
 from kingress.routing.paths import percent_decoded
 from kingress.routing.patterns import any_case, covering_pattern, metered_matcher
@@ -40,7 +45,7 @@ async def plan_ingresses(plan: RoutingPlan) -> None:
 
 async def _serve(plan: RoutingPlan, ours: list[Obj]) -> None:
     frontend = Frontend(plan, ours[0], SERVICE, (Port(80), Port(443)))
-    table = _Table(plan, frontend)
+    table = IngressTable(plan, frontend.port)
     contexts = await table.fill(ours)
     listeners = {b'': dict(table.hosts)}
     secure = PortSite(listeners, {b'': certificates.fallback()} | contexts, deep=False)
@@ -94,39 +99,27 @@ def _answering(*respond: Filter) -> RoutingRule:
     return RoutingRule((Backend(filters=respond),))
 
 
-class _Table:
+class IngressTable:
     """Builds the routing table of all Ingresses.
 
     Host-wide settings of ingress-nginx apply here within one namespace.
     """
 
-    def __init__(self, plan: RoutingPlan, frontend: Frontend) -> None:
+    def __init__(self, plan: RoutingPlan, port: Callable[[int], int]) -> None:
+        """port: maps 80 and 443 to the numbers at which they are served."""
         self._plan = plan
-        self._frontend = frontend
+        self._port = port
         self._tls = Certificates(plan)
         self.hosts: dict[bytes, HostRules] = defaultdict(HostRules)
         self._owners: dict[tuple[bytes, str, bytes], Obj] = {}
         self._with_regex: set[tuple[str, bytes]] = set()
-        self._canaries: dict[tuple[bytes, str | None], Annotations] = {}
-        """The canary Ingresses, by host and path."""
+        self._canaries = Canaries(plan)
         self.settings = HostSettings(plan)
 
-    async def fill(self, ingresses: list[Obj]) -> Contexts:
+    async def fill(self, ingresses: Sequence[Obj]) -> Contexts:
+        """ingresses: the oldest first."""
         plan = self._plan
-        served = []
-        own = Served(ingresses, {80, 443, self._frontend.port(80), self._frontend.port(443)}, self.hosts)
-        for ingress in ingresses:
-            await plan.pause()
-            with plan.alone(ingress):
-                notes = Annotations(plan, ingress, served=own, redirects_to_tls=class_of(ingress) == NGINX)
-                for text in closing_refusals(ingress):
-                    plan.close(ingress, 'RefusedByNginx', text)
-                if notes.canary:
-                    plan.warn(ingress, 'NotServed', 'a canary Ingress gets no traffic; use the weights of an HTTPRoute')
-                    self._canaries |= {(host, entry.get('path')): notes for host, entry in paths_of(ingress)}
-                else:
-                    served.append((ingress, notes))
-                    self._survey(ingress, notes)
+        served = await self._read(with_aliases(ingresses))
         await self.settings.collect(served)
         contexts = await self._tls.choose([ingress for ingress, _ in served])
         for exact in (False, True):  # as an expression, an exact path must not take the place of a prefix
@@ -144,6 +137,30 @@ class _Table:
                 self.hosts[host].add('prefix', b'/', _answering(check, unmatched))
         return contexts
 
+    async def _read(self, ingresses: Sequence[Obj]) -> list[tuple[Obj, Annotations]]:
+        """Read all annotations, and return the Ingresses that are no canaries.
+
+        One whose annotation `canary` is invalid is closed. It comes last, so that it takes no path from a main Ingress.
+        """
+        plan = self._plan
+        served = []
+        mains = sorted((one for one in ingresses if not is_canary(one)), key=lambda one: is_canary(one) is None)
+        own = Served(mains, {80, 443, self._port(80), self._port(443)}, self.hosts)
+        for ingress in mains:
+            await plan.pause()
+            with plan.alone(ingress):
+                notes = Annotations(plan, ingress, served=own)
+                for text in closing_refusals(ingress):
+                    plan.close(ingress, 'RefusedByNginx', f'{text}. {ALL_REFUSED}')
+                served.append((ingress, notes))
+                self._survey(ingress, notes)
+                self._canaries.add_main(ingress)
+        for ingress in filter(is_canary, ingresses):
+            await plan.pause()
+            with plan.alone(ingress):
+                self._canaries.add(ingress)
+        return served
+
     def _survey(self, ingress: Obj, notes: Annotations) -> None:
         namespace = namespace_of(ingress)
         paths = paths_of(ingress)
@@ -152,7 +169,7 @@ class _Table:
         try:
             self._plan.shares.take(ingress, 'paths', max(len(paths), len(hosts)))
         except ValueError as e:
-            self._plan.close(ingress, 'NotServed', f'{e}. All requests get 503')
+            self._plan.close(ingress, 'NotServed', f'{e}. {ALL_REFUSED}')
 
     def _is_closed(self, ingress: Obj, host: bytes) -> bool:
         cause = self.settings.closed_by.get((namespace_of(ingress), host), ingress)
@@ -179,9 +196,6 @@ class _Table:
         owner = self._owners.setdefault(key, ingress)
         if owner is not ingress:
             plan.warn(ingress, 'Conflict', f'Ingress {key_of(owner)} already serves {host.decode()}{text[:200]}')
-        canary = self._canaries.get((host, entry.get('path')))
-        if canary:
-            notes.nginx.ignored[IGNORED_CANARY] = canary.nginx.subject
         rule = CLOSED
         pattern = covering_pattern(text.encode()) if special else None
         with plan.alone(ingress):
@@ -198,6 +212,8 @@ class _Table:
             self.hosts[host].add(kind, path, rule)
         if regex or (kind != 'exact' and (namespace_of(ingress), host) in self._with_regex):
             self.hosts[host].add('pattern', pattern or any_case(path), rule)
+        elif notes.foreign.may_have_patterns and not SPECIAL.isdisjoint(text):
+            self.hosts[host].add('pattern', covering_pattern(text.encode()), CLOSED)
 
     async def _add_fallbacks(self, ingress: Obj, notes: Annotations) -> None:
         """Add the default backends, after all paths. For unknown hosts, that of an Ingress without hosts wins.
@@ -221,44 +237,69 @@ class _Table:
                 secure = filters.only(lambda request: request.tls, self._redirect('https', host))
                 self.hosts[other].add('prefix', b'/', _answering(secure, self._redirect('http', host)))
 
-    def _redirect(self, scheme: str, host: bytes = b'') -> Filter:
-        return filters.redirect(308, scheme, self._frontend.port(filters.USUAL_PORTS[scheme]), host.decode())
+    def _redirect(self, scheme: str, host: bytes = b'', target: filters.NewTarget | None = None) -> Filter:
+        return filters.redirect(308, scheme, self._port(filters.USUAL_PORTS[scheme]), host.decode(), target)
 
     def _filters(self, ingress: Obj, notes: Annotations, host: bytes, path: str) -> list[Filter]:
         """The filters of a path. As in nginx, an ACME solver needs no log-in, and a certificate only with TLS."""
         of_host = self.settings.checks.get((namespace_of(ingress), host))
         checks = dict.fromkeys(filter(None, (of_host, notes.client_check)))
         if path.startswith(ACME) and SPECIAL.isdisjoint(path):
-            others = (one for one in notes.filters if one is not notes.forward_auth)
-            return [*(check.only_with_tls() for check in checks), *others]
+            return [*(check.only_with_tls() for check in checks), *notes.solver_filters]
         return [*checks, *notes.filters]
 
     def _rule(self, ingress: Obj, notes: Annotations, host: bytes, entry: Obj, groups: Any = None) -> RoutingRule:
         """Build the rule for `entry`, which is a path with its backend, or only a backend."""
         if self._is_closed(ingress, host):
             return CLOSED
-        ref = entry['backend']
-        chain = self._filters(ingress, notes, host, entry.get('path') or '/')
-        if notes.rewriting and 'pathType' in entry and notes.rewrites(entry.get('path') or '/'):
+        path = entry.get('path') or '/'
+        chain = self._filters(ingress, notes, host, path)
+        if notes.rewriting and 'pathType' in entry and notes.rewrites(path):
             chain.append(notes.rewriting)
         if notes.always_to_tls or (notes.to_tls and not self._tls.secure.isdisjoint(host_patterns(host, deep=False))):
-            chain.insert(0, filters.only(_wants_tls, self._redirect('https')))
+            target = None if notes.keeps_slash else _without_last_slash
+            chain.insert(0, filters.only(_wants_tls, self._redirect('https', target=target)))
+        named = _variables(ingress, entry)
         try:
-            if 'service' not in ref:
-                raise Unusable('InvalidKind', 'only Services can be backends')
-            name = ref['service']['name']
-            port = ref['service']['port']
-            port = port.get('number') or port['name']
-            if notes.has_variables:
-                values = namespace_of(ingress), name_of(ingress), name, str(port), entry.get('path') or '/'
-                named = dict(zip(variables.OF_RULES, map(str.encode, values), strict=True))
-                chain.insert(0, filters.define(named, groups))
-            backend = self._plan.backend(f'{namespace_of(ingress)}/{name}', port)
+            backend = self._plan.backend(*service_of(ingress, entry['backend']))
         except Unusable as e:
             self._plan.warn(ingress, e.reason, str(e))
             backend = Backend()
-            chain.append(filters.refuse(503, 'the backend cannot be used; see the events of the Ingress'))
-        return RoutingRule((replace(backend, wire=notes.wire or backend.wire, filters=tuple(chain)),), notes.limits)
+            if not notes.fallback:
+                chain.append(filters.refuse(503, 'the backend cannot be used; see the events of the Ingress'))
+        if notes.fallback:
+            backend = replace(backend, fallback=replace(notes.fallback, filters=_fallback_headers(named)))
+        first = [filters.define(named, groups)] if notes.has_variables else []
+
+        def finished(backend: Backend, balancing: Balancing, session: SessionCookie | None) -> Backend:
+            backend = balancing.applied(replace(backend, wire=notes.wire(backend), filters=tuple(chain)), session)
+            return replace(backend, filters=(*first, *backend.filters))
+
+        session = notes.balancing.session(path)
+        rule = RoutingRule((finished(backend, notes.balancing, session),), notes.limits)
+        if found := self._canaries.find(ingress, host, entry):
+            canary, backend = found
+            rule.canary, session = canary.sessions(session, path)
+            rule.backends += (finished(backend, canary.balancing, session),)
+        return rule
+
+
+def _variables(ingress: Obj, entry: Obj) -> dict[bytes, bytes]:
+    """The values of nginx's variables for a rule."""
+    service = entry['backend'].get('service') or {'name': '', 'port': {}}
+    port = service['port'].get('number') or service['port'].get('name', '')
+    values = namespace_of(ingress), name_of(ingress), service['name'], str(port), entry.get('path') or '/'
+    return dict(zip(variables.OF_RULES, map(str.encode, values), strict=True))
+
+
+def _fallback_headers(named: dict[bytes, bytes]) -> tuple[Filter, ...]:
+    """The filters that tell the Service of the annotation `default-backend` whom it stands in for."""
+    fields = [(b'x-' + name.replace(b'_', b'-'), value) for name, value in named.items() if name != b'location_path']
+    return filters.edit_headers([(b'x-code', b'503'), *fields]), filters.expanded_header('X-Format', '$http_accept')
+
+
+def _without_last_slash(request: Request) -> bytes:
+    return request.target.removesuffix(b'/')
 
 
 def _wants_tls(request: Request) -> bool:

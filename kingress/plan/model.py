@@ -4,7 +4,7 @@ import asyncio
 import base64
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, MutableMapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -24,6 +24,7 @@ from kingress.plan.shares import ProxyQuota
 from kingress.routing import certificates
 from kingress.routing.forwardauth import SubrequestSender
 from kingress.routing.nginx import RecordCase
+from kingress.routing.rates import ClientCounts
 from kingress.routing.table import Address, Backend, BackendProtocol, PortSite
 
 SECRET_KEYS = 'tls.crt', 'tls.key', 'ca.crt', 'ca.crl', 'auth'
@@ -77,6 +78,18 @@ def service_key(host: str, domain: str) -> str:
     return f'{found[2]}/{found[1]}' if found and found[3] in (None, domain) else ''
 
 
+def service_of(ingress: Obj, backend: Obj) -> tuple[str, int | str]:
+    """The key and the port of the Service in a backend of an Ingress. Raises Unusable."""
+    if 'service' not in backend:
+        raise Unusable('InvalidKind', 'only Services can be backends')
+    port = backend['service']['port']
+    return f'{namespace_of(ingress)}/{backend["service"]["name"]}', port.get('number') or port['name']
+
+
+def by_age(obj: Obj) -> tuple[str, str]:
+    return obj['metadata']['creationTimestamp'], key_of(obj)
+
+
 def machine_of(node: Obj) -> tuple[bool, list[str]]:
     """Whether a node's machine is a server, and the node's addresses."""
     return ROLE_LABEL in labels_of(node), [one['address'] for one in status_of(node).get('addresses') or ()]
@@ -97,6 +110,8 @@ class RoutingPlan:
     record_case: RecordCase
     domain: str = CLUSTER_DOMAIN
     localhost_port: int = 0
+    client_counts: MutableMapping[str, ClientCounts] = field(default_factory=dict)
+    """The state of the rate limits, by the uid of their Ingress. All plans of a process share it."""
 
     sites: dict[str, dict[Address, PortSite]] = field(default_factory=lambda: {'TCP': {}, 'UDP': {}})
     writes: dict[str, PlannedWrite] = field(default_factory=dict)
@@ -106,8 +121,8 @@ class RoutingPlan:
     """Objects that were looked up by key, whether they exist or not."""
     services: set[str] = field(default_factory=set)
     """The Services that hold the proxy's addresses."""
-    closed: set[str] = field(default_factory=set)
-    """The uids of objects that cannot be served as written. Their requests get an error, and no other rule."""
+    closed: dict[str, list[str]] = field(default_factory=dict)
+    """Why objects cannot be served as written, by their uids. Their requests get an error, and no other rule."""
     _warned: Counter[tuple[str, str]] = field(default_factory=Counter)
     _ports: dict[tuple[str, str], dict[int | str, Obj]] = field(default_factory=dict)
     _grants: dict[tuple[str, str, str], set[tuple[str, str | None]]] = field(default_factory=dict)
@@ -140,7 +155,7 @@ class RoutingPlan:
 
     def oldest_first(self, resource: Resource) -> list[Obj]:
         """The objects of a resource, oldest first, which is their order of precedence in conflicts."""
-        return sorted(self.stores[resource].list(), key=lambda o: (o['metadata']['creationTimestamp'], key_of(o)))
+        return sorted(self.stores[resource].list(), key=by_age)
 
     def write(self, write: PlannedWrite) -> None:
         self.writes[f'{write.resource.kind} {key_of(write.obj)}'] = write
@@ -156,7 +171,7 @@ class RoutingPlan:
             self.warnings[key] = obj
 
     def close(self, obj: Obj, reason: str, message: str) -> None:
-        self.closed.add(uid_of(obj))
+        self.closed.setdefault(uid_of(obj), []).append(message)
         self.warn(obj, reason, message)
 
     @contextmanager

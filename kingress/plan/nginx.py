@@ -1,11 +1,11 @@
-"""What ingress-nginx does differently with an Ingress: the paths that it refuses, and the annotations that it applies.
+"""Which Ingresses are written for ingress-nginx, and the paths that it refuses.
 
 Snippets and a path that another Ingress has are refused there too, and have their own warnings here.
-Source: kubernetes/ingress-nginx, internal/ingress/{inspector,annotations}.
+Source: kubernetes/ingress-nginx, internal/ingress/inspector.
 """
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 
 from kcore.contracts.ingress import CONTROLLER, DEFAULT_MARK, class_of
 from kcore.meta.objects import Obj, annotations_of, name_of, spec_of
@@ -14,10 +14,6 @@ from kingress.plan.specs import PREFIX, paths_of
 NGINX = 'nginx'
 """The class name of ingress-nginx. It is served unless another controller has an IngressClass of this name."""
 BUILT_IN_CLASS = 'kubeling'
-IGNORED_ANNOTATION = 'Requests were served without these annotations, which ingress-nginx applies. Test them there.'
-IGNORED_CANARY = (
-    'This canary got none of the requests for its paths. Test it there, or use the weights of an HTTPRoute.'
-)
 
 _PLAIN = re.compile(r'[\w./-]*', re.ASCII)
 _FORBIDDEN = (
@@ -26,15 +22,6 @@ _FORBIDDEN = (
 )
 _DIRECTIVES = ('alias', 'root')
 """These words are forbidden before a semicolon."""
-_EFFECTIVE = frozenset({
-    'custom-headers', 'custom-http-errors', 'default-backend', 'limit-connections', 'limit-rate', 'limit-rpm',
-    'limit-rps', 'mirror-target', 'proxy-cookie-domain', 'proxy-cookie-path', 'proxy-http-version',
-    'proxy-redirect-from', 'proxy-ssl-secret', 'satisfy', 'session-cookie-domain', 'session-cookie-secure',
-    'upstream-hash-by',
-})  # fmt: skip
-"""The ignored annotations that change what a client or a backend gets. The others tune nginx, or refine these."""
-_NEUTRAL_VALUES = frozenset({'', '0', 'false', 'off', '1.1', 'all'})
-"""The values with which those change nothing. The last two are the defaults of proxy-http-version and satisfy."""
 
 
 def served_classes(classes: Sequence[Obj]) -> dict[str, bool]:
@@ -44,9 +31,18 @@ def served_classes(classes: Sequence[Obj]) -> dict[str, bool]:
     return {NGINX: any(served.values()), '': is_default, **served}
 
 
+def has_nginx_class(ingress: Obj) -> bool:
+    """Whether the Ingress has the defaults of ingress-nginx: its class is `nginx`, or one such as `nginx-internal`."""
+    return NGINX in class_of(ingress)
+
+
+def has_nginx_annotation(ingress: Obj) -> bool:
+    return any(key.startswith(PREFIX) for key in annotations_of(ingress))
+
+
 def is_for_nginx(ingress: Obj) -> bool:
     """Whether the Ingress's class or annotations name ingress-nginx."""
-    return NGINX in class_of(ingress) or any(key.startswith(PREFIX) for key in annotations_of(ingress))
+    return has_nginx_class(ingress) or has_nginx_annotation(ingress)
 
 
 def may_be_for_nginx(ingress: Obj) -> bool:
@@ -54,14 +50,9 @@ def may_be_for_nginx(ingress: Obj) -> bool:
     return class_of(ingress) in {'', BUILT_IN_CLASS} or is_for_nginx(ingress)
 
 
-def effective_names(ignored: Mapping[str, str]) -> list[str]:
-    """The names of those ignored annotations that have an effect in ingress-nginx."""
-    return sorted(name for name in ignored.keys() & _EFFECTIVE if ignored[name].strip().lower() not in _NEUTRAL_VALUES)
-
-
 def closing_refusals(ingress: Obj) -> list[str]:
     """Why an Ingress is closed: it is written for ingress-nginx, which would refuse it for a path."""
-    return [f'{text}. All requests get 503' for text in refusals(ingress)] if is_for_nginx(ingress) else []
+    return [*refusals(ingress)] if is_for_nginx(ingress) else []
 
 
 def refusals(ingress: Obj) -> Iterator[str]:

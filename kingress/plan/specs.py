@@ -3,6 +3,8 @@
 from kcore.meta.objects import Obj, get_path, spec_of
 
 PREFIX = 'nginx.ingress.kubernetes.io/'
+ALL_REFUSED = 'All requests get 503'
+"""The last sentence of the event that closes an Ingress."""
 SPECIAL = frozenset('*+?()[]{}|^$\\')
 """A path without these characters is plain text, even where paths are expressions."""
 

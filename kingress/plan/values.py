@@ -20,8 +20,12 @@ def flag(text: str) -> bool:
 
 
 def switch(text: str) -> bool:
-    """A flag that is also off if it is empty, `off` or `none`."""
-    return text.lower() not in {'', 'off', 'none'} and flag(text)
+    """A flag that is also off if it is empty, `off`, `no` or `none`."""
+    return text.lower() not in {'', 'off', 'no', 'none'} and flag(text)
+
+
+def count(text: str) -> int:
+    return int(matching(r'\d{1,9}', text, 'a whole number without a unit')[0])
 
 
 def seconds(text: str) -> int:
@@ -39,6 +43,10 @@ def redirect_code(text: str) -> int:
 
 def wire(text: str) -> BackendProtocol:
     return WIRES[matching('https?|grpcs?', text, 'HTTP, HTTPS, GRPC or GRPCS')[0]]
+
+
+def host(text: str) -> str:
+    return matching(r'[a-z0-9-]{1,63}(\.[a-z0-9-]{1,63})*', text, 'a host name')[0]
 
 
 def words(text: str) -> list[str]:

@@ -14,7 +14,7 @@ from kingress.routing.table import AltName, BackendProtocol, host_patterns
 def client_context(wire: BackendProtocol) -> ssl.SSLContext:
     """The TLS context for backends with this protocol. Raises SSLError."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    trust = wire.trust
+    trust = wire.trust if wire.trust and wire.trust.verifies else None
     context.check_hostname = trust is not None and not trust.names
     context.hostname_checks_common_name = False
     if trust is None:

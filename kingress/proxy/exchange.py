@@ -23,16 +23,17 @@ from kingress.routing.messages import (
     Malformed,
     Request,
     Response,
+    Slot,
     answer,
 )
-from kingress.routing.nginx import IDLE_WEBSOCKET, LARGE_RESPONSE_HEAD, PLAIN_HTTP2
+from kingress.routing.nginx import BODY_BYTES, IDLE_WEBSOCKET, LARGE_RESPONSE_HEAD, PLAIN_HTTP2, NginxCheck
 from kingress.routing.paths import normalise_path
 from kingress.routing.table import Address, Backend, PortSite, RoutingRule, RuleLimits
 
 IDLE_S = 75
 """A client that sends no complete head, or reads nothing, for this long is disconnected."""
-ENDPOINTS_TRIED_MAX = 5
-"""A request gets 502 or 504 once this many endpoints have failed."""
+HELD_UPLOADS_MAX = 128
+"""The most uploads that a listener holds back until they are complete, each up to 1 MiB. Further ones are streamed."""
 MIRRORS_MAX = 256
 """The most mirrored requests in flight. Further copies are dropped, so they slow no client."""
 MIRROR_BYTES_MAX = 1 << 20
@@ -64,6 +65,7 @@ class ListenerState:
     rng: Random
     connections: set[Connection] = field(default_factory=set)
     mirrors: int = 0
+    held_uploads: set[Exchange] = field(default_factory=set)
     tls: ssl.SSLContext | None = None
     """The context with which handshakes begin. It chooses a certificate of the site."""
     server_names: WeakKeyDictionary[Connection, bytes] = field(default_factory=WeakKeyDictionary)
@@ -88,7 +90,7 @@ class Exchange:
     """One request and its response, between a client and a backend."""
 
     _backend: Backend
-    _address: Address
+    _slot: Slot | None = None
 
     def __init__(self, session: Session, down: Downstream, request: Request) -> None:
         self._session = session
@@ -105,6 +107,8 @@ class Exchange:
         """The number of bytes of the request body that were sent to the backend and are no longer kept."""
         self._quiet_s = 0
         self._reused = self._responding = self._done = self._client_full = False
+        self._needs_cleanup = False
+        """Whether there is a timer, a mirror or a slot."""
 
     def start(self) -> None:
         request = self._request
@@ -121,17 +125,17 @@ class Exchange:
                 request.authority,
             )
             rule = session.listener.site.find(request.authority, session.server_name, request.path, request)
+            if rule is None:
+                self.fail(404, 'no rule matches this host and path')
+                return
+            nginx = rule.limits.nginx
+            if nginx is not None:
+                nginx.on_request(request, own_headers)
+                if session.is_plain_http2:
+                    nginx.report(PLAIN_HTTP2)
         except Malformed as e:
             self.refuse(e)
             return
-        if rule is None:
-            self.fail(404, 'no rule matches this host and path')
-            return
-        nginx = rule.limits.nginx
-        if nginx is not None:
-            nginx.on_request(request, own_headers)
-            if session.is_plain_http2:
-                nginx.report(PLAIN_HTTP2)
         self.follow(rule)
 
     def follow(self, rule: RoutingRule) -> None:
@@ -139,7 +143,11 @@ class Exchange:
         backends = rule.backends
         limits = rule.limits
         if len(backends) > 1:
-            self._backend = self._session.listener.rng.choices(backends, [backend.weight for backend in backends])[0]
+            try:
+                self._backend = self._one_of(backends)
+            except Malformed as e:
+                self.refuse(e)
+                return
         else:
             self._backend = backends[0]
         if limits.body_bytes and self._refused_size():
@@ -147,6 +155,7 @@ class Exchange:
         if limits.total_s:
             text = f'no complete response within {limits.total_s:g} s'
             self._timer = asyncio.get_running_loop().call_later(limits.total_s, self.fail, 504, text)
+            self._needs_cleanup = True
         if self._backend.filters:
             self._request.client = self._session.client
             self._request.tls = self._session.tls
@@ -155,25 +164,52 @@ class Exchange:
         else:
             self._forward()
 
+    def _one_of(self, backends: tuple[Backend, ...]) -> Backend:
+        """Choose a backend. As in ingress-nginx, a canary gets requests only while both sides have endpoints."""
+        listener = self._session.listener
+        canary = self._rule.canary
+        if canary is None:
+            return listener.rng.choices(backends, [backend.weight for backend in backends])[0]
+        is_chosen = all(map(listener.pool.endpoints, backends)) and canary(self._request, listener.rng)
+        return backends[1] if is_chosen else backends[0]
+
     def _filter(self, filters: Iterator[Filter]) -> None:
         for apply in filters:
             result = apply(self._request)
+            if result is None:
+                continue
             if isinstance(result, Response):
                 self.on_response(result)
                 return
-            if result is not None:
+            if not isinstance(result, Slot):
                 self._task = start_detached('filter', self._filter_later(result, filters))
                 return
+            self._slot = result
+            self._needs_cleanup = True
         self._forward()
 
     def _forward(self) -> None:
         request = self._request
-        if not request.ended and request.expects_continue:
-            self._down.invite()
+        if not request.ended:
+            if request.expects_continue:
+                self._down.invite()
+            if request.length == UNKNOWN_LENGTH and self._holds_upload():
+                return
         for backend, share in self._rule.mirrors:
             if self._session.listener.mirrors < MIRRORS_MAX and self._session.listener.rng.random() < share:
                 self._mirrors += (_Mirror(self._session, request, backend),)
+                self._needs_cleanup = True
         self._try_next()
+
+    def _holds_upload(self) -> bool:
+        """Hold back a body of unknown length, as nginx does. So no backend acts on one that then exceeds the limit."""
+        nginx = self._rule.limits.nginx
+        held = self._session.listener.held_uploads
+        is_buffered = nginx and nginx.enforces and nginx.buffers_uploads and not self._backend.wire.http2
+        if is_buffered and len(held) < HELD_UPLOADS_MAX:
+            held.add(self)
+            self._down.throttle(False)
+        return self in held
 
     async def _filter_later(self, result: Awaitable[Response | None], filters: Iterator[Filter]) -> None:
         response = await result
@@ -187,10 +223,10 @@ class Exchange:
         backend = self._backend
         pool = self._session.listener.pool
         address = pool.choose(backend, self._request.affinity, self._tried)
-        if address is None or len(self._tried) >= ENDPOINTS_TRIED_MAX:
-            self.fail(self._failure[0], f'the backend {self._failure[1]}')
+        if address is None or (self._tried and len(self._tried) >= self._rule.limits.tries):
+            self._without_endpoint()
             return
-        self._address = address
+        self._request.endpoint = address
         up = pool.take(address, backend.wire, self)
         if up:
             self._reused = True
@@ -198,13 +234,23 @@ class Exchange:
         else:
             self._task = start_detached('connect', self._connect())
 
+    def _without_endpoint(self) -> None:
+        fallback = self._backend.fallback
+        if fallback is None or self._tried:
+            self.fail(self._failure[0], f'the backend {self._failure[1]}')
+            return
+        self._backend = fallback
+        for edit in fallback.filters:
+            edit(self._request)
+        self._try_next()
+
     async def _connect(self) -> None:
         self._reused = False
         timeout_s = self._rule.limits.connect_s
         pool = self._session.listener.pool
         try:
             pool.check_share(self._backend)
-            up = await pool.open(self._address, self._backend.wire, self, timeout_s)
+            up = await pool.open(self._request.endpoint, self._backend.wire, self, timeout_s)
         except NoRoom as e:
             self._task = None
             self.fail(503, str(e))
@@ -224,7 +270,7 @@ class Exchange:
     def _retry(self, status: int, why: str) -> None:
         self._task = None
         self._failure = (status, why)
-        self._tried = (*self._tried, self._address)
+        self._tried = (*self._tried, self._request.endpoint)
         self._try_next()
 
     def _begin(self, up: Upstream) -> None:
@@ -253,12 +299,15 @@ class Exchange:
             nginx.on_upload(request, self._passed + len(request.body), is_answered=is_answered)
         for mirror in self._mirrors:
             mirror.follow(request, self._passed)
-        if self._up is None:
-            self._down.throttle(not request.ended)
-        else:
+        if self._up is not None:
             self._up.send(request)
             self._passed = self._passed + len(request.body)
             request.body = b''
+        elif self not in self._session.listener.held_uploads:
+            self._down.throttle(not request.ended)
+        elif request.ended or len(request.body) > BODY_BYTES:
+            self._session.listener.held_uploads.remove(self)
+            self._try_next()
 
     def _refused_size(self) -> bool:
         limit = self._rule.limits.body_bytes
@@ -275,29 +324,43 @@ class Exchange:
                 up.throttle(False)
             self._up = None
             self._done = True
-            if self._timer or self._mirrors:
-                self.cancel()
+            if self._needs_cleanup:
+                self._stop()
+                if not response.upgrade:  # else the end of the tunnel releases it
+                    self._release_slot()
         if self._responding:
             down.send(response)
         else:
-            self._responding = True
             nginx = self._rule.limits.nginx
-            if nginx is not None and len(response.headers) > nginx.response_headers_bytes and self._is_buffered(up):
-                nginx.report(LARGE_RESPONSE_HEAD)
+            if (
+                nginx is not None
+                and len(response.headers) > nginx.response_headers_bytes
+                and self._refused_head(nginx, up, response)
+            ):
+                return
+            self._responding = True
             for change in self._request.after:
                 change(response)
             if response.status == 204:  # RFC 9110, section 8.6
                 response.length = UNKNOWN_LENGTH
             down.begin(response)
             if response.upgrade:
-                tunnel(up, down, self._after_silence)
+                tunnel(up, down, self, self._rule.limits.read_s if nginx and nginx.enforces else 0)
         response.body = b''
 
-    def _is_buffered(self, up: Upstream | None) -> bool:
-        """Whether nginx needs the response's head in one buffer. It does not for gRPC, or for a response of its own."""
-        return up is not None and not self._backend.wire.http2
+    def _refused_head(self, nginx: NginxCheck, up: Upstream | None, response: Response) -> bool:
+        """Judge a response head that exceeds nginx's buffer. Neither gRPC nor a response of its own needs that."""
+        if up is None or self._backend.wire.http2:
+            return False
+        if not nginx.enforces:
+            nginx.report(LARGE_RESPONSE_HEAD)
+            return False
+        if response.upgrade:
+            up.abort()
+        self.fail(502, "the backend's headers exceed proxy-buffer-size, which is 4k by default")
+        return True
 
-    def _after_silence(self, seconds: int) -> None:
+    def after_silence(self, seconds: int) -> None:
         """Called when an upgraded connection carries data again."""
         limits = self._rule.limits
         if limits.nginx is not None and 0 < limits.read_s < seconds:
@@ -352,6 +415,16 @@ class Exchange:
 
     def cancel(self) -> None:
         """Stop all work for this request."""
+        self._stop()
+        self._release_slot()
+
+    def _release_slot(self) -> None:
+        if self._slot:
+            self._slot.release()
+            self._slot = None
+
+    def _stop(self) -> None:
+        self._session.listener.held_uploads.discard(self)
         up = self._up
         self._up = None
         self._done = True

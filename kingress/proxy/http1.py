@@ -5,7 +5,7 @@ message ends.
 """
 
 import asyncio
-from collections.abc import Callable
+from typing import Protocol
 
 from kcore.network.relay import RelayEnd
 from kingress.routing.messages import Message
@@ -60,6 +60,8 @@ class Http1(asyncio.Protocol):
         """The bytes received after a whole message: further requests, or the start of another protocol."""
         self.silent_s = 0
         """For a client that has switched protocols: how long neither side has sent anything."""
+        self.silent_s_max: float = 0
+        """The silence after which such a client is disconnected. Zero means no limit."""
 
     def _read(self, on: bool) -> None:
         if on != self._reading and not self.transport.is_closing():
@@ -81,17 +83,25 @@ class Http1(asyncio.Protocol):
             self.transport.write(data)
 
 
-def tunnel(backend: object, client: object, after_silence: Callable[[int], None]) -> None:
-    """From now on, copy bytes between two connections. Only HTTP/1.1 switches protocols.
+class TunnelOwner(Protocol):
+    """The exchange that has switched protocols."""
 
-    after_silence: gets the seconds without data, when data arrive again.
-    """
+    def after_silence(self, seconds: int) -> None:
+        """Called when data arrive again."""
+
+    def cancel(self) -> None:
+        """Called when either connection has ended."""
+
+
+def tunnel(backend: object, client: object, owner: TunnelOwner, silent_s_max: float) -> None:
+    """From now on, copy bytes between two connections. Only HTTP/1.1 switches protocols."""
     assert isinstance(backend, Http1)
     assert isinstance(client, Http1)
     backend.flush()
     client.flush()
-    up = _Tunnel(backend, client, after_silence)
-    down = _Tunnel(client, client, after_silence)
+    client.silent_s_max = silent_s_max
+    up = _Tunnel(backend, client, owner)
+    down = _Tunnel(client, client, owner)
     up.attach(down)
     down.attach(up)
 
@@ -99,11 +109,11 @@ def tunnel(backend: object, client: object, after_silence: Callable[[int], None]
 class _Tunnel(RelayEnd):
     """One end of an upgraded connection, such as a WebSocket. It takes over the transport of `own`."""
 
-    def __init__(self, own: Http1, client: Http1, after_silence: Callable[[int], None]) -> None:
+    def __init__(self, own: Http1, client: Http1, owner: TunnelOwner) -> None:
         super().__init__()
         self._own = own
         self._client = client
-        self._after_silence = after_silence
+        self._owner = owner
         self._early = [own.rest] if own.rest else []
         self._has_ended = own.transport.is_closing()
         self.connection_made(own.transport)
@@ -112,10 +122,11 @@ class _Tunnel(RelayEnd):
 
     def data_received(self, data: bytes) -> None:
         if self._client.silent_s:
-            self._after_silence(self._client.silent_s)
+            self._owner.after_silence(self._client.silent_s)
             self._client.silent_s = 0
         super().data_received(data)
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
         self._own.connection_lost(exc)
+        self._owner.cancel()

@@ -157,6 +157,8 @@ class Http1Client(Http1):
             self._exchange.tick()
         elif self._tunnel:
             self.silent_s += 1
+            if 0 < self.silent_s_max < self.silent_s:
+                self.abort()
         else:
             self._left_s -= 1
             if self._left_s <= 0:

@@ -21,6 +21,7 @@ _APART = NOT_FROM_CLIENTS | {b'cookie', b'x-request-id'}
 def _request(head: Head) -> Request:
     """Build a request from the header fields of a stream. Raises StreamViolation."""
     request = Request()
+    request.is_http2 = True
     request.method, request.authority, request.target, fields, length = head
     request.headers, special = split(fields, _APART)
     request.length = UNKNOWN_LENGTH if length is None else length

@@ -1,7 +1,6 @@
 """The choice of an endpoint, and the kept-alive connections to each."""
 
 import asyncio
-import hashlib
 import socket
 import sys
 from collections.abc import Awaitable, Callable, Collection, Sequence
@@ -14,6 +13,7 @@ from kingress.proxy.http1 import Outbox
 from kingress.proxy.http1_backend import Http1Backend
 from kingress.proxy.http2_backend import STREAMS_MAX, Http2Backend
 from kingress.proxy.peers import Caller, Upstream
+from kingress.routing.affinity import candidates
 from kingress.routing.table import Address, Backend, BackendProtocol
 
 IDLE_S = 4
@@ -67,7 +67,7 @@ class BackendPool:
         self._shunned[address] = SHUNNED_S
 
     def choose(self, backend: Backend, affinity: bytes, tried: Collection[Address]) -> Address | None:
-        """Pick an endpoint by round robin, or by rendezvous hashing of `affinity`; None if all have been tried."""
+        """Pick an endpoint by round robin, among those of `affinity` if it is set; None if all have been tried."""
         found = self.endpoints(backend)
         if tried or self._shunned:
             found = [address for address in found if address not in tried]
@@ -75,7 +75,9 @@ class BackendPool:
         if len(found) < 2:
             return found[0] if found else None
         if affinity:
-            return max(found, key=lambda address: hashlib.sha256(affinity + repr(address).encode()).digest())
+            found = candidates(found, affinity, backend.spread)
+            if len(found) == 1:
+                return found[0]
         key = backend.service, backend.port
         self._turns[key] = turn = self._turns.get(key, 0) + 1
         return found[turn % len(found)]

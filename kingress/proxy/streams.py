@@ -10,8 +10,8 @@ import structlog
 from kcore.contracts.balancer import INGRESS_CLIENT
 from kcore.network.relay import TransparentEnd, relay_until_closed
 from kcore.tasks import start_detached
-from kingress.proxy.exchange import ENDPOINTS_TRIED_MAX, IDLE_S, ListenerState
-from kingress.routing.table import Address, Backend, RuleLimits, StreamRoute
+from kingress.proxy.exchange import IDLE_S, ListenerState
+from kingress.routing.table import ENDPOINTS_TRIED_MAX, Address, Backend, RuleLimits, StreamRoute
 
 log = structlog.get_logger('kingress.proxy')
 

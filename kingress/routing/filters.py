@@ -173,21 +173,8 @@ def only(condition: Callable[[Request], bool], then: Filter) -> Filter:
     return lambda request: then(request) if condition(request) else None
 
 
-def sticky(name: str, attributes: Mapping[str, str], new_id: Callable[[], str]) -> Filter:
-    """Session affinity by a cookie with a random value."""
-    key, suffix = header(name, ''.join(f'; {k}={v}' for k, v in attributes.items() if v) + '; HttpOnly')
-    cookie = re.compile(rb'(?:^|[;,] ?)' + re.escape(key) + rb'=([\w-]{1,64})')
-
-    def stick(request: Request) -> None:
-        found = cookie.search(request.header(b'cookie') or b'')
-        if found:
-            request.affinity = found[1]
-            return
-        request.affinity = new_id().encode()
-        value = key + b'=' + request.affinity + suffix + (b'; Secure' if request.tls else b'')
-        request.after += (edit_headers(add=[(b'set-cookie', value)]),)
-
-    return stick
+def without_upgrade(request: Request) -> None:
+    request.upgrade = b''
 
 
 def _fits(parts: Sequence[bytes], origin: bytes) -> bool:

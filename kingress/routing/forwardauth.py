@@ -71,7 +71,7 @@ class ForwardAuth:
         """The request to the service. It has the client's headers, and no body."""
         question = copy.copy(request)
         question.is_subrequest = question.ended = True
-        question.body = question.trailers = question.upgrade = b''
+        question.body = question.trailers = question.upgrade = question.affinity = b''
         question.length = UNKNOWN_LENGTH
         question.after = ()
         question.tls = self.tls

@@ -99,6 +99,7 @@ class Response(Message):
     status: int = 200
     explanation: str = ''
     """The reason for a response of the proxy itself."""
+    is_own: bool = False
 
 
 class Request(Message):
@@ -115,12 +116,17 @@ class Request(Message):
     certificate: ClientCertificate | None = None
     is_subrequest: bool = False
     is_http10: bool = False
+    is_http2: bool = False
+    leaves_root: bool = False
+    """Whether the client's path had more `..` than segments to remove."""
     expects_continue: bool = False
     wants_trailers: bool = False
     after: tuple[Callable[[Response], None], ...] = ()
     """Changes that filters want in the response."""
     affinity: bytes = b''
     """Requests with the same value go to the same endpoint."""
+    endpoint: tuple[str, int] = ('', 0)
+    """The endpoint that was chosen last."""
     origin: GatewayOrigin = NO_ORIGIN
     prefix: bytes = b''
     """The path prefix of the route that matched."""
@@ -147,8 +153,15 @@ class Request(Message):
         return b''.join(self.target.partition(b'?')[1:])
 
 
-Filter = Callable[[Request], Response | Awaitable[Response | None] | None]
-"""Changes a request, or returns the response that ends it."""
+class Slot(NamedTuple):
+    """A request's place among a limited number of requests in flight."""
+
+    release: Callable[[], None]
+
+
+FilterResult = Response | Slot | Awaitable[Response | None] | None
+Filter = Callable[[Request], FilterResult]
+"""Changes a request, or returns the response that ends it. At most one filter of a rule returns a slot."""
 
 
 class Malformed(Exception):
@@ -180,7 +193,7 @@ def answer(status: int, text: str = '', headers: Iterable[Header] = ()) -> Respo
     response = Response()
     response.status = status
     response.headers = lines_of([(b'server', b'kubeling'), *headers])
-    response.ended = True
+    response.ended = response.is_own = True
     response.explanation = text
     if text:
         response.headers += b'content-type: text/plain; charset=utf-8\r\nx-content-type-options: nosniff\r\n'

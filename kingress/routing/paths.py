@@ -35,6 +35,7 @@ def normalise_path(request: Request) -> None:
     for segment in raw.split(b'/')[1:]:
         text = unquote_to_bytes(segment)
         if text == b'..':
+            request.leaves_root |= not kept
             del kept[-1:]
         elif text != b'.':
             kept.append(segment)

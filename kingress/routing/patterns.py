@@ -44,8 +44,11 @@ Matcher = Callable[[bytes, Request], Any]
 
 def metered_matcher(compiled: Any, *, whole: bool) -> Matcher:
     """A matcher that charges the request for the worst case of each match."""
-    match = compiled.fullmatch if whole else compiled.match
-    size = compiled.programsize
+    return metered(compiled.fullmatch if whole else compiled.match, compiled.programsize)
+
+
+def metered(match: Callable[[bytes], Any], size: int) -> Matcher:
+    """A matcher for a method of an expression with `size` instructions."""
 
     def matches(text: bytes, request: Request) -> Any:
         request.spend(CALL_STEPS + size * len(text))

@@ -7,6 +7,7 @@ import heapq
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from random import Random
 from typing import Literal, NamedTuple
 
 from kcore.ip import IPRange, within
@@ -25,6 +26,8 @@ PathKind = Literal['exact', 'prefix', 'start', 'pattern']
 CACHED_HOST_BYTES_MAX = 260
 """The longest Host header that is cached: a DNS name and a port."""
 CACHED_HOSTS_MAX = 4096
+ENDPOINTS_TRIED_MAX = 5
+"""A request gets 502 or 504 once this many endpoints have failed."""
 _SLASH = ord('/')
 AUTHORITY = re.compile(rb'(?:[\w.~-]{0,254}|\[[0-9A-Fa-f:.]{2,45}\])(?::\d{0,5})?')
 
@@ -37,6 +40,8 @@ class BackendTrust(NamedTuple):
     """The trusted certificates, as PEM; if empty, those of the machine."""
     names: tuple[AltName, ...] = ()
     """The certificate needs one of these; if there are none, it needs `server_name`."""
+    verifies: bool = True
+    """If false, `server_name` is only sent in the handshake."""
 
 
 class BackendProtocol(NamedTuple):
@@ -64,6 +69,10 @@ class Backend:
     weight: int = 1
     filters: tuple[Filter, ...] = ()
     """The rule's filters, then the backend's own. Without a Service, the last filter answers the request."""
+    spread: int = 1
+    """The number of endpoints that share the requests with one affinity."""
+    fallback: Backend | None = None
+    """Gets the requests while there is no endpoint. Its filters only change the request."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +87,8 @@ class RuleLimits:
     """The longest time without progress of the response."""
     total_s: float = 0
     nginx: NginxCheck | None = None
-    """The further limits of ingress-nginx, which are only reported."""
+    """The further limits of ingress-nginx, which are enforced or reported."""
+    tries: int = ENDPOINTS_TRIED_MAX
 
 
 @dataclass(slots=True)
@@ -91,6 +101,8 @@ class RoutingRule:
     mirrors: tuple[tuple[Backend, float], ...] = ()
     """The mirror backends, each with the share of requests that it gets."""
     prefix: bytes = b''
+    canary: Callable[[Request, Random], bool] | None = None
+    """Whether the second of two backends gets a request. It takes the place of their weights, and raises Malformed."""
 
 
 @dataclass(frozen=True, slots=True)

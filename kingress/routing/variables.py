@@ -29,6 +29,11 @@ def _value(name: bytes, pairs: Iterable[bytes]) -> bytes:
     return next((value for key, _, value in split if key.lower() == name), b'')
 
 
+def cookie(name: bytes, request: Request) -> bytes:
+    """The value of a request's cookie; empty if it has none. As in nginx, the name's case is ignored."""
+    return _value(name.lower(), re.split(b'[;,]', _header(b'cookie', request)))
+
+
 _authority = partial(_header, b'x-forwarded-host')
 """Reads the Host header that the client sent, even after `upstream-vhost` has replaced it."""
 _ENCODED: dict[bytes, Text] = {
@@ -43,7 +48,7 @@ _ENCODED: dict[bytes, Text] = {
 _PLAIN: dict[bytes, Text] = {
     b'uri': lambda request: request.path,
     b'request_method': lambda request: request.method,
-    b'remote_addr': partial(_header, b'x-real-ip'),
+    **dict.fromkeys((b'remote_addr', b'binary_remote_addr'), partial(_header, b'x-real-ip')),
     **dict.fromkeys((b'scheme', b'pass_access_scheme'), partial(_header, b'x-scheme')),
     **dict.fromkeys((b'server_port', b'pass_port'), partial(_header, b'x-forwarded-port')),
     **dict.fromkeys((b'req_id', b'request_id'), partial(_header, b'x-request-id')),
@@ -61,7 +66,7 @@ def _variable(name: bytes) -> tuple[Text, bool]:
     if key and family == b'arg':
         return lambda request: _value(key, request.query[1:].split(b'&')), True
     if key and family == b'cookie':
-        return lambda request: _value(key, re.split(b'[;,]', _header(b'cookie', request))), False
+        return partial(cookie, key), False
     if key and family == b'http':
         return partial(_header, key.replace(b'_', b'-')), False
     raise ValueError(f'the variable ${name.decode()[:50]} is not supported')

@@ -1,11 +1,13 @@
-"""Names what a cluster has stored and does not work as it is written: CEL, the Corefile and the paths of Ingresses.
+"""Names what a cluster has stored and does not work as it is written: CEL, the Corefile and Ingresses.
 
 Earlier releases of Kubeling were more forgiving with each. The API server checks CEL. The other two are judged here,
 by the code of the components that read them.
 """
 
 import asyncio
+import re
 from collections.abc import Sequence
+from functools import partial
 
 import aiohttp
 
@@ -16,8 +18,8 @@ from kcore.contracts.ingress import INGRESSCLASSES, INGRESSES, class_of
 from kcore.features import choice
 from kcore.features.choice import BROKEN_PATH, RELEASE_PATH, ReleaseChoice
 from kcore.meta.gvk import CONFIGMAPS, SERVICES, Resource
-from kcore.meta.objects import Obj, key_of, spec_of
-from kingress.plan.nginx import closing_refusals, served_classes
+from kcore.meta.objects import Obj, spec_of
+from kingress.plan.nginx import served_classes
 from knode.network.dns.corefile import CorefileError, parse
 from knode.network.dns.pitfalls import pitfalls
 
@@ -27,6 +29,7 @@ START_S = 10.0
 """How long a start waits for the check."""
 CHECK_S = 120.0
 _FAILURES = (ClientError, aiohttp.ClientError, TimeoutError)
+_NAME = re.compile(r'[a-z0-9.-]{1,253}').fullmatch
 _HEADING = '! These do not work as they are written, with this release of Kubeling or on Kubernetes:'
 _PARTLY = 'Once an API server runs this release, `kctl upgrade --check` also covers its files and the custom resources.'
 
@@ -101,7 +104,7 @@ async def _before_upgrade(client: Client) -> list[str]:
 
 
 async def _others(client: Client, domain: str) -> list[str]:
-    of_names, of_ingresses = await asyncio.gather(_corefile(client, domain), _ingresses(client))
+    of_names, of_ingresses = await asyncio.gather(_corefile(client, domain), _ingresses(client, domain))
     return [*of_names, *of_ingresses]
 
 
@@ -126,11 +129,23 @@ def _holder(text: str, maps: list[Obj]) -> str:
 
 async def _named(client: Client, resource: Resource, name: str) -> Obj:
     """An object of the name servers' namespace; empty if it is missing."""
-    found = await client.list(resource, NAMESPACE, field_selector=f'metadata.name={name}')
+    return await _by_key(client, resource, f'{NAMESPACE}/{name}')
+
+
+async def _by_key(client: Client, resource: Resource, key: str) -> Obj:
+    """An object; empty if it is missing, or if an annotation has given it a name that no object can have."""
+    namespace, _, name = key.rpartition('/')
+    if not _NAME(name):
+        return {}
+    found = await client.list(resource, namespace or None, field_selector=f'metadata.name={name}')
     return found.items[0] if found.items else {}
 
 
-async def _ingresses(client: Client) -> list[str]:
+async def _ingresses(client: Client, domain: str) -> list[str]:
     served = served_classes((await client.list(INGRESSCLASSES)).items)
     ours = [one for one in (await client.list(INGRESSES)).items if served.get(class_of(one))]
-    return [f'Ingress {key_of(one)}: {text}' for one in ours for text in closing_refusals(one)]
+    if not ours:
+        return []
+    from kingress.plan.review import closings  # noqa: PLC0415 — slow to import, and most clusters have no Ingress
+
+    return await closings(ours, partial(_by_key, client), client.env, domain)

@@ -10,11 +10,10 @@ from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import Gap
 from kcore.contracts.ingress import CONTROLLER, INGRESSCLASSES
 from kcore.env import Env
-from kingress.plan.nginx import IGNORED_ANNOTATION, IGNORED_CANARY
 from kingress.routing import nginx
 from kubeling.gaps import GapPolicy, GapReport
 from tests.support.kingress.gateways import gateway, route, rule
-from tests.support.kingress.lab import HTTP, HTTPS, INGRESS, PATIENCE_S, Lab, connect, fetch, reply
+from tests.support.kingress.lab import HTTP, HTTPS, INGRESS, PATIENCE_S, Lab, connect, fetch, receive, reply
 
 FRONT = 'Ingress default/front'
 MIB = 1 << 20
@@ -56,14 +55,6 @@ def failures(report: GapReport) -> dict[str, str]:
     cases = report.cases.get(Gap.INGRESS, {})
     assert GapPolicy(is_strict=True).fails(report) == bool(cases)
     return cases
-
-
-def receive(sock, end: bytes) -> None:
-    data = b''
-    while not data.endswith(end):
-        piece = sock.recv(MIB)
-        assert piece
-        data += piece
 
 
 @pytest.mark.parametrize(('annotations', 'sent', 'case'), REQUESTS.values(), ids=REQUESTS)
@@ -117,14 +108,11 @@ def test_a_websocket_that_is_used_after_a_long_silence_is_reported(lab: Lab, rep
     assert failures(report()) == ({nginx.IDLE_WEBSOCKET: FRONT} if is_gap else {})
 
 
-def test_an_ignored_rate_limit_and_a_canary_are_reported_at_the_first_request_that_misses_them(lab: Lab, report):
-    lab.ingress('free.test/ b', name='free')
-    lab.ingress('x.test/ a', nginx={'limit-rps': '5', 'limit-burst-multiplier': '2'})
-    lab.ingress('x.test/ c', name='next', nginx={'canary': 'true', 'canary-weight': '10'})
-    assert fetch('free.test/').outcome == 'b'
+def test_the_class_nginx_has_no_gap_where_it_enforces_the_limit(lab: Lab, report):
+    lab.ingress('/ a', ingressClassName='nginx')
+    assert fetch(method='POST', body=[b'x' * MIB, b'x']).status == 413
+    assert fetch('/', {'api_key': 'x'}).outcome == 'a'
     assert not failures(report())
-    assert fetch('x.test/').outcome == 'a'
-    assert failures(report()) == {IGNORED_ANNOTATION: f'{FRONT} (limit-rps)', IGNORED_CANARY: 'Ingress default/next'}
 
 
 def test_http2_is_reported_only_without_tls(lab: Lab, report):

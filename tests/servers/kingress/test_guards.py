@@ -19,6 +19,13 @@ CLOSING = {
     NGINX + 'rewrite-target': '/$unknown', NGINX + 'upstream-vhost': 'a\nb', NGINX + 'permanent-redirect': '$unknown',
     'ingress.kubernetes.io/auth-type': 'basic', 'traefik.ingress.kubernetes.io/router.middlewares': 'auth@file',
     'nginx.org/basic-auth-secret': 'users', 'haproxy.org/allow-list': '10.0.0.0/8', 'konghq.com/plugins': 'key-auth',
+    NGINX + 'mirror-target': 'http://x.test', NGINX + 'custom-http-errors': '404', NGINX + 'custom-headers': 'a/b',
+    NGINX + 'ssl-ciphers': 'HIGH', NGINX + 'proxy-http-version': '1.0', NGINX + 'backend-protocol': 'FCGI',
+    NGINX + 'global-rate-limit': '5', NGINX + 'limit-rsp': '5', NGINX + 'limit-rps': '5r/s', NGINX + 'canary': 'yes',
+    NGINX + 'upstream-hash-by': '$unknown', NGINX + 'server-alias': '~^x', NGINX + 'proxy-cookie-path': '~a b',
+    NGINX + 'proxy-cookie-domain': 'one', NGINX + 'proxy-ssl-secret': 'other/any', 'konghq.com/strip-path': 'true',
+    'traefik.ingress.kubernetes.io/router.entrypoints': 'internal', 'haproxy.org/rate-limit-requests': '5',
+    'alb.ingress.kubernetes.io/actions.b': '{}', 'ingress.kubernetes.io/rewrite-target': '/',
 }  # fmt: skip
 HARMLESS = {
     NGINX + 'configuration-snippet': ' ', NGINX + 'enable-modsecurity': 'false', NGINX + 'ssl-passthrough': 'false',
@@ -26,6 +33,10 @@ HARMLESS = {
     NGINX + 'auth-realm': 'Staff', NGINX + 'cors-allow-origin': '*', NGINX + 'proxy-ssl-verify-depth': '2',
     NGINX + 'satisfy': 'any', NGINX + 'modsecurity-transaction-id': '$request_id', NGINX + 'secure-backends': 'true',
     'example.com/author': 'me', 'alb.ingress.kubernetes.io/auth-type': 'none',
+    NGINX + 'limit-rate': '100', NGINX + 'proxy-ssl-ciphers': 'HIGH', NGINX + 'proxy-http-version': '1.1',
+    NGINX + 'canary-weight': '0', NGINX + 'affinity': 'none', NGINX + 'use-port-in-redirects': 'true',
+    NGINX + 'proxy-cookie-path': 'off', NGINX + 'proxy-redirect-from': 'off', NGINX + 'enable-rewrite-log': 'true',
+    'konghq.com/strip-path': 'true',
 }  # fmt: skip
 
 
@@ -41,6 +52,22 @@ def test_an_unsupported_protection_makes_its_paths_answer_503_and_no_others(lab:
     assert {name: fetch(f'/{number}/x').outcome for number, name in enumerate(CLOSING)} == dict.fromkeys(CLOSING, 503)
     assert outcomes('/', '/harmless') == ['a', 'c']
     assert lab.warned('InvalidAnnotation', 'configuration-snippet: the built-in ingress cannot apply it')
+
+
+def test_an_annotation_that_is_not_applied_closes_the_ingress_once_another_gives_it_an_effect(lab: Lab):
+    lab.certificate('client', 'client.test')
+    lab.secret('users', {'auth': b'sha:{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI='})
+    logins = {'auth-type': 'basic', 'auth-secret': 'users', 'auth-url': 'http://b.default.svc'}
+    for name, value, others in (
+        ('limit-rate', '100', {'proxy-buffering': 'on'}),
+        ('proxy-ssl-protocols', 'TLSv1.3', {'proxy-ssl-secret': 'client'}),
+        ('satisfy', 'any', logins),
+    ):
+        lab.ingress('/ a', nginx=others)
+        assert fetch().status != 503
+        lab.ingress('/ a', nginx=others | {name: value})
+        assert fetch().status == 503
+        assert lab.warned('InvalidAnnotation', f'{NGINX}{name}: ')
 
 
 def test_an_unsupported_protection_of_a_whole_host_blocks_the_host_for_its_namespace(lab: Lab):

@@ -182,12 +182,13 @@ def test_such_a_path_is_closed_also_where_kube_dns_lacks_the_annotation_of_a_new
 
 
 def test_invalid_rules_become_events_and_spare_the_other_rules(lab: Lab):
-    lab.ingress('/one a', '/late late', defaultBackend=to('a', 81), nginx={'proxy-body-size': 'big', 'limit-rps': '1'})
+    notes = {'proxy-body-size': 'big', 'load-balance': 'ewma'}
+    lab.ingress('/one a', '/late late', defaultBackend=to('a', 81), nginx=notes)
     lab.ingress('/one b', '/x(?=x) b ImplementationSpecific', name='second', nginx={'use-regex': 'true'})
     assert outcomes({'/one': 0, '/late': 0}) == {'/one': 'a', '/late': 503}
     assert lab.warned('BackendNotFound', 'Service default/a has no TCP port 81 (it has 80)')
     assert lab.warned('InvalidAnnotation', "proxy-body-size: 'big' is not a size")
-    assert lab.warned('IgnoredAnnotation', 'limit-rps')
+    assert lab.warned('IgnoredAnnotation', 'load-balance')
     assert lab.warned('Conflict', 'Ingress default/front already serves /one')
     assert lab.warned('InvalidPath', 'invalid RE2 expression')
     assert lab.warned('BackendNotFound', 'Service default/late does not exist')
@@ -314,6 +315,8 @@ def test_redirect_annotations_answer_with_the_expected_status_and_location(lab: 
         ({'permanent-redirect': 'https://y.test$request_uri'}, {}, 'x.test/p', (301, 'https://y.test/p')),
         ({'from-to-www-redirect': 'true'}, {}, 'www.x.test/p', (308, f'http://x.test:{HTTP}/p')),
         ({'ssl-redirect': 'false'}, {**tls, 'ingressClassName': 'nginx'}, 'x.test/', (200, None)),
+        ({}, {**tls, 'ingressClassName': 'nginx'}, 'x.test/p/', (308, f'https://x.test:{HTTPS}/p')),
+        ({'ssl-redirect': 'true'}, tls, 'x.test/p/', (308, f'https://x.test:{HTTPS}/p/')),
         ({}, {**tls, 'ingressClassName': 'nginx'}, 'x.test/p?q', (308, secure)),
     ):
         lab.ingress('x.test/ a', nginx=nginx, **spec)

@@ -92,6 +92,16 @@ def reply(sock: socket.socket, method='GET') -> Reply:
         return Reply(response.status, response.headers, response.read())
 
 
+def receive(sock: socket.socket, end: bytes) -> bytes:
+    """Read until the data end with these bytes."""
+    data = b''
+    while not data.endswith(end):
+        piece = sock.recv(1 << 20)
+        assert piece
+        data += piece
+    return data
+
+
 def ask(sock: socket.socket, url='/', headers=(), *, method='GET', body=None) -> Reply:
     """Send a request on a connection and return the reply. url: host/path."""
     host, _, path = url.partition('/')

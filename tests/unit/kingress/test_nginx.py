@@ -43,6 +43,6 @@ def test_a_refused_path_closes_only_an_ingress_that_names_nginx(class_name, anno
     rules = [{'http': {'paths': [{'path': '/café', 'pathType': 'Prefix'}]}}]
     ingress = {'metadata': {'annotations': annotations}, 'spec': {'ingressClassName': class_name, 'rules': rules}}
     assert may_be_for_nginx(ingress) is may_be
-    assert [text.endswith('All requests get 503') for text in closing_refusals(ingress)] == (
+    assert ['would refuse the path /café' in text for text in closing_refusals(ingress)] == (
         [True] if is_closed else []
     )

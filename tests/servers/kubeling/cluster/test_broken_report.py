@@ -1,5 +1,6 @@
 """What `up` and `kctl upgrade` print about stored expressions, the Corefile and Ingresses."""
 
+import base64
 from contextlib import nullcontext
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, create_autospec
@@ -12,6 +13,7 @@ from kapi.server.handlers import release
 from kcore.contracts.ingress import CONTROLLER
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
+from kingress.plan.specs import PREFIX
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import kubernetes_upgrade, readiness
 from kubeling.cluster.machines import operations, upgrade
@@ -37,10 +39,11 @@ def of_dns(kind, name, **fields):
     return {'apiVersion': 'v1', 'kind': kind, 'metadata': {'name': name, 'namespace': 'kube-system'}, **fields}
 
 
-def ingress(name, class_name, path):
+def ingress(name, class_name, path, nginx=()):
     entry = {'path': path, 'pathType': 'Prefix', 'backend': {'service': {'name': 'a', 'port': {'number': 80}}}}
     spec = {'ingressClassName': class_name, 'rules': [{'http': {'paths': [entry]}}]}
-    return {'apiVersion': 'networking.k8s.io/v1', 'kind': 'Ingress', 'metadata': {'name': name}, 'spec': spec}
+    metadata = {'name': name, 'annotations': {PREFIX + key: value for key, value in dict(nginx).items()}}
+    return {'apiVersion': 'networking.k8s.io/v1', 'kind': 'Ingress', 'metadata': metadata, 'spec': spec}
 
 
 async def test_a_cluster_with_only_our_own_definitions_and_corefile_gets_no_line(cluster):
@@ -95,6 +98,28 @@ async def test_an_ingress_is_named_if_our_proxy_closes_it_for_a_path(cluster):
         'use ImplementationSpecific. All requests get 503',
         '  Ingress default/forbidden: ingress-nginx would refuse the path /etc/passwd, '
         'because it contains /etc/passwd; choose another path. All requests get 503',
+    ]
+
+
+async def test_an_ingress_is_named_if_an_annotation_closes_it_but_not_if_what_it_refers_to_is_there(cluster):
+    ours = {'apiVersion': 'networking.k8s.io/v1', 'kind': 'IngressClass', 'metadata': {'name': 'kubeling'}}
+    users = {'auth': base64.b64encode(b'sha:{SHA}EfatjsUqKYSrqv18O1FlA3hcIHI=').decode()}
+    await cluster.apply(
+        ours | {'spec': {'controller': CONTROLLER}},
+        {'apiVersion': 'v1', 'kind': 'Secret', 'metadata': {'name': 'users'}, 'data': users},
+        ingress('applied', 'nginx', '/a', {'auth-type': 'basic', 'auth-secret': 'users', 'limit-rps': '5'}),
+        ingress('canary', 'nginx', '/a', {'canary': 'true', 'canary-weight': 'half'}),
+        ingress('mirrored', 'kubeling', '/b', {'mirror-target': 'http://x.test'}),
+        ingress('without-secret', 'nginx', '/c', {'proxy-ssl-secret': 'a,b'}),
+    )
+    assert await broken.in_full([cluster.client], DOMAIN) == [
+        HEADING,
+        f"  Ingress default/canary: {PREFIX}canary-weight: 'half' is not a whole number without a unit. "
+        'The canary gets no requests',
+        f'  Ingress default/mirrored: {PREFIX}mirror-target: the built-in ingress cannot apply it, '
+        'and it may restrict or steer traffic. All requests get 503',
+        f'  Ingress default/without-secret: {PREFIX}proxy-ssl-secret: Secret default/a,b does not exist. '
+        'All requests get 503',
     ]
 
 
