@@ -42,4 +42,5 @@ async def closings(ingresses: Sequence[Obj], read: Read, env: Env, domain: str) 
 
 
 def _no_request(*_: object) -> NoReturn:
-    raise AssertionError('this table serves no request')
+    """Stands for what only a request calls. This table serves none."""
+    raise NotImplementedError

@@ -36,7 +36,7 @@ HARMLESS = {
     NGINX + 'limit-rate': '100', NGINX + 'proxy-ssl-ciphers': 'HIGH', NGINX + 'proxy-http-version': '1.1',
     NGINX + 'canary-weight': '0', NGINX + 'affinity': 'none', NGINX + 'use-port-in-redirects': 'true',
     NGINX + 'proxy-cookie-path': 'off', NGINX + 'proxy-redirect-from': 'off', NGINX + 'enable-rewrite-log': 'true',
-    'konghq.com/strip-path': 'true',
+    NGINX + 'proxy-buffering': 'off', 'konghq.com/strip-path': 'true',
 }  # fmt: skip
 
 

@@ -106,6 +106,15 @@ def test_uploads_beyond_the_number_that_is_held_back_are_streamed(lab: Lab, serv
     until_sync(lambda: held_uploads(lab) == 0)
 
 
+def test_a_client_that_waits_for_100_continue_gets_it_while_its_upload_is_held_back(serve):
+    serve('/ a')
+    with connect() as client:
+        client.sendall(CHUNKED_POST.replace(b'Host:', b'Expect: 100-continue\r\nHost:'))
+        receive(client, b'100 Continue\r\n\r\n')
+        client.sendall(b'4\r\nping\r\n0\r\n\r\n')
+        assert reply(client).seen['content-length'] == '4'
+
+
 def test_an_upload_is_streamed_if_its_buffering_is_off(serve, raw):
     serve('/ raw', nginx={'proxy-request-buffering': 'off'})
     with connect() as client:
@@ -157,6 +166,11 @@ def test_response_headers_beyond_the_buffer_get_502(serve, raw, notes, start, st
         backend.sendall(b'HTTP/1.1 %b\r\nSet-Cookie: %b\r\n\r\n' % (start, b'x' * 4096))
         assert reply(client).status == status
     assert status != 502 or backend.recv(1) == b''
+
+
+def test_a_response_of_the_proxy_itself_needs_no_buffer(serve):
+    serve('/ a', nginx={'permanent-redirect': '$request_uri'})
+    assert fetch('/' + 'x' * 5000).status == 301
 
 
 @pytest.mark.parametrize(('timeout', 'limit_s'), [(None, 60), ('100', 100), ('100s', 60)])

@@ -93,6 +93,20 @@ def test_the_default_backend_answers_while_the_service_is_missing_or_has_no_endp
         assert fetch().outcome == expected
 
 
+def test_a_backend_that_is_no_service_gets_503_or_the_default_backend(lab: Lab):
+    bucket = {'resource': {'apiGroup': 'x.test', 'kind': 'Bucket', 'name': 'files'}}
+    for notes, expected in (({}, 503), ({'default-backend': 'c'}, 'c')):
+        lab.ingress(defaultBackend=bucket, nginx=notes)
+        assert fetch().outcome == expected
+    assert lab.warned('InvalidKind', 'only Services can be backends')
+
+
+def test_a_secret_with_only_an_authority_gives_the_proxy_no_client_certificate(lab: Lab):
+    lab.secret('ca', {'ca.crt': certificates.self_signed('ca', ['ca.test'])[0]})
+    lab.ingress('/ secure', nginx={'backend-protocol': 'HTTPS', 'proxy-ssl-secret': 'ca'})
+    assert fetch().outcome == 'secure'
+
+
 def test_an_alias_has_the_rules_protections_and_certificate_of_its_host_and_takes_no_other_host(lab: Lab):
     trust = lab.certificate('x', 'x.test', 'y.test')
     lab.ingress('taken.test/only b', name='other/front')
