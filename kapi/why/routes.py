@@ -22,7 +22,7 @@ from kcore.meta.objects import Obj, annotations_of, name_of, spec_of, status_of
 
 BACKENDS_MAX = 200
 """The most backends of an Ingress or route that are checked."""
-_HARMLESS = frozenset({'IgnoredAnnotation', 'InvalidAnnotation'})
+_HARMLESS = frozenset({'IgnoredAnnotation'})
 _EXPLAINED = frozenset({'BackendNotFound', 'UnknownClass', 'UnknownParent'})
 """The reasons of warning events that other findings explain already, if the user may read the objects involved."""
 _NOT_RUNNING = 'If this lasts, check that the controller runs. For the built-in one: `kctl cluster status`.'

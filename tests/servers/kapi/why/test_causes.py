@@ -224,6 +224,9 @@ async def test_an_ingress_shows_a_wrong_port_a_missing_certificate_and_the_warni
     assert 'ingressClassName' not in text
     await report('b', 'Normal', 'Resolved', 'NotServed no longer applies: the port is taken')
     assert 'port is taken' not in await cluster.says('ingress/web')
+    await report('c', 'Warning', 'InvalidAnnotation', 'mirror-target: it cannot be applied. All requests get 503')
+    findings = (await cluster.ask('why/apis/networking.k8s.io/v1/namespaces/default/ingresses/web'))['findings']
+    assert [one['severity'] for one in findings if one['reason'] == 'InvalidAnnotation'] == ['problem']
 
 
 async def test_a_route_shows_a_missing_gateway_a_missing_backend_and_a_refusal_of_its_gateway(cluster):
