@@ -65,7 +65,7 @@ EXPLANATIONS: Mapping[Gap, Explanation] = {
     Gap.POD_EXTRAS: Explanation('pods relied on something that they get only here'),
     Gap.VOLUMES: Explanation('volumes allowed more than on Kubernetes'),
     Gap.CONNECTIONS: Explanation('names or connections worked that fail on Kubernetes'),
-    Gap.INGRESS: Explanation('the ingress served what ingress-nginx refuses, or ignored what it enforces'),
+    Gap.INGRESS: Explanation('the ingress served what ingress-nginx refuses or changes'),
     Gap.API_REQUESTS: Explanation('the API server accepted what Kubernetes refuses'),
 }
 
