@@ -42,11 +42,6 @@ _ADVICE = {
         'A hostPath or local volume of the pod has its files on one machine, and the pod has to run there. '
         f'To start without them elsewhere, run `kctl annotate pv NAME {HOLDER}-`.'
     ),
-    'volume node affinity': (
-        'A volume of the pod exists only on certain nodes, and the pod has to run there. If such a node was removed, '
-        'join its machine again (after a lost disk, `kctl volume restore` fills it from a backup), or give the data up '
-        'by deleting the claim and the pod.'
-    ),
     'persistent volumes to bind': 'Create a PersistentVolume that fits the claim, or use a class with a provisioner.',
     'free storage': 'Request less storage in the claim.',
     'is not installed on the node': "Run the CSI driver's node plugin on the nodes.",
