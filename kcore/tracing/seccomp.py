@@ -107,9 +107,13 @@ def answer_if_any(call: Call, place: int, flags: int, action: int) -> bytes:
     return _for_call(call, rule)
 
 
-def build_filter(*rules: bytes, foreign: int) -> bytes:
-    """Build a filter that allows every call without a rule. foreign: the action for calls of a 32-bit ABI."""
-    native = _op(_LOAD, 0, 0, _ARCH) + _op(_EQUAL, 1, 0, AUDIT_ARCH) + _op(_RETURN, 0, 0, foreign)
+def build_filter(*rules: bytes, foreign: int, foreign_rules: bytes = b'') -> bytes:
+    """Build a filter that allows every call without a rule.
+
+    foreign:  the action for the calls of a 32-bit ABI, unless `foreign_rules` name them by that ABI's numbers.
+    """
+    other = (_op(_LOAD, 0, 0, _NUMBER) + foreign_rules if foreign_rules else b'') + _op(_RETURN, 0, 0, foreign)
+    native = _op(_LOAD, 0, 0, _ARCH) + _op(_EQUAL, len(other) // 8, 0, AUDIT_ARCH) + other
     return b''.join((native, _op(_LOAD, 0, 0, _NUMBER), *rules, _op(_RETURN, 0, 0, ALLOW)))
 
 

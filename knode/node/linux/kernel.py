@@ -50,6 +50,10 @@ _FSCONFIG_SET_FLAG = 0
 _FSCONFIG_SET_STRING = 1
 _FSCONFIG_CMD_CREATE = 6
 _CAPABILITIES_V3 = 0x20080522
+_KEYCTL_JOIN_SESSION_KEYRING = 1
+_KEYCTL_SETPERM = 5
+_KEYRING_TO_JOIN = 0x3F0B0000
+"""The permissions of a keyring that its possessors may change, and that its user may view, read and search."""
 _SIGCHLD = int(signal.SIGCHLD)
 _UNKNOWN_CALL = (errno.ENOSYS, errno.EPERM)
 """The errors for a system call that the kernel, or the seccomp profile of an older Docker, does not know."""
@@ -218,6 +222,21 @@ def set_effective(wanted: dict[int, bool]) -> None:
         if is_on:
             sets[effective] |= sets[permitted] & bit
     _call('capset', header, sets)
+
+
+def drop_capabilities() -> None:
+    """Give up all capabilities. Raises OSError."""
+    _call('capset', _buffer(bytearray(struct.pack('Ii', _CAPABILITIES_V3, 0))), (ctypes.c_uint32 * 6)())
+
+
+def join_session_keyring(name: bytes | None) -> None:
+    """Replace the caller's session keyring by the user's of this name, or by a new one. See keyctl(2).
+
+    It stays as it is if the kernel has no keys, a seccomp profile refuses the call, or the user's quota is used up.
+    """
+    serial = _syscall(SYSCALL_NUMBERS['keyctl'], _KEYCTL_JOIN_SESSION_KEYRING, name)
+    if name and serial > 0:  # else the next caller would not find it
+        _syscall(SYSCALL_NUMBERS['keyctl'], _KEYCTL_SETPERM, serial, _KEYRING_TO_JOIN)
 
 
 def attach_tree(tree: int, target: str) -> None:

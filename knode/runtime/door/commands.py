@@ -12,7 +12,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple, NoReturn
 
-from knode.runtime.shim import accounts, child, mounts, rootfs
+from knode.runtime.shim import accounts, child, keyrings, mounts, rootfs
 from knode.runtime.shim.contract import TRIAL_COMMAND
 from knode.runtime.shim.namespaced import NamespaceSandbox
 from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
@@ -47,11 +47,15 @@ class Exit(NamedTuple):
 
 
 def enter_root(spec: dict[str, Any]) -> None:
-    """Make the container's image and mounts the root directory of this process. Raises StartError."""
+    """Make the container's image and mounts the root directory of this process, which also leaves its keyrings.
+
+    Raises StartError.
+    """
     try:
         rootfs.enter(spec, tty=False)
     except mounts.MountError as e:
         raise StartError(str(e)) from e
+    keyrings.leave(privileged=spec['privileged'])
 
 
 def open_layers(layers: Sequence[str], empty: Path) -> int:

@@ -12,7 +12,7 @@ from knode.runtime.shim.logs import LineSplitter, LogFile
 
 SURROUNDINGS = (
     'env', 'cwd', 'uid', 'gid', 'groups', 'one_id', 'no_new_privs', 'capabilities', 'cgroups', 'own_mounts', 'root',
-    'seccomp', 'default_env', 'cgroup_view', 'rlimits', 'own_ids', 'id',
+    'seccomp', 'default_env', 'cgroup_view', 'rlimits', 'own_ids', 'id', 'layer', 'privileged',
 )  # fmt: skip
 """The fields of a container's spec that its exec commands inherit."""
 
