@@ -23,6 +23,7 @@ from kcore.tasks import start_detached, start_restarting
 from knode import migrations
 from knode.agent.core import Agent
 from knode.agent.handover import Handover
+from knode.agent.names import relay_address
 from knode.agent.platform import Platform, address_pool
 from knode.images.handlers import ImageHandlers
 from knode.images.settings import open_images
@@ -177,7 +178,14 @@ def _this_machine(config: NodeConfig, env: Env, client: Client) -> Platform:
         from knode.runtime.traced_root import TracedNodeRoot  # noqa: PLC0415
 
         root_class = TracedNodeRoot if config.is_traced else NodeRoot
-        root = root_class(config, env, driver.run_in_root, machine_id=machine.machine_id, logs=logs.root)
+        root = root_class(
+            config,
+            env,
+            driver.run_in_root,
+            machine_id=machine.machine_id,
+            logs=logs.root,
+            name_server=relay_address(config),
+        )
     images = open_images(config, env, networks.node if networks else None)
     venv_refusal = programs_refusal('node', config.machine_programs_remedy) if config.programs == 'refuse' else ''
     return Platform(

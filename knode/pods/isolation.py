@@ -8,7 +8,7 @@ from typing import Literal
 from kcore.contracts.programs import POD_NETWORK_ANNOTATION, MachinePrograms, is_machine_program
 from kcore.features import ungated
 from kcore.features.gates import Gates
-from kcore.meta.objects import Obj
+from kcore.meta.objects import Obj, get_path
 from knode.node.errors import ShimError
 from knode.pods.model import PodFailure, containers_of
 from knode.pods.static.manifest import is_static
@@ -56,6 +56,24 @@ def wants_own_network(pod: Obj, default: Network, programs: MachinePrograms) -> 
 
 def wants_own_ipc(pod: Obj, programs: MachinePrograms) -> bool:
     return not pod['spec'].get('hostIPC') and not _has_host_program(pod, programs)
+
+
+def wants_nodes_ipc(pod: Obj, programs: MachinePrograms) -> bool:
+    """Whether the pod gets the IPC objects and the /dev/shm of its node, if that is private."""
+    return bool(pod['spec'].get('hostIPC')) and not _has_host_program(pod, programs)
+
+
+def wants_machines_pids(pod: Obj, default: Network, programs: MachinePrograms) -> bool:
+    """Whether `hostPID` gives the pod the machine's processes.
+
+    On a private node that takes a privileged container or a host program. Other pods get only their own: a namespace
+    with all the node's pods would have their shims too, which have the machine's files.
+    """
+    if not pod['spec'].get('hostPID'):
+        return False
+    lasting = (c for c, kind in containers_of(pod['spec']) if kind != 'ephemeral')
+    is_privileged = any(get_path(c, 'securityContext.privileged') for c in lasting)
+    return default != 'private' or is_privileged or _has_host_program(pod, programs)
 
 
 def sysctls(pod: Obj) -> dict[str, str]:

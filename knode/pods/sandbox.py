@@ -6,7 +6,7 @@ from dataclasses import replace
 from kcore.features import ungated
 from kcore.meta.devices import uses_claims
 from kcore.meta.times import format_time
-from knode.node.errors import DeviceError, NoAddress, ShimError, VolumeError
+from knode.node.errors import DeviceError, NoAddress, ShimError, VolumeError, os_text
 from knode.pods import impossible, isolation
 from knode.pods.cases import GapCase
 from knode.pods.host import NodeServices
@@ -18,6 +18,7 @@ from knode.pods.volumes.manager import Volumes
 from knode.pods.volumes.overfull import record_overfull
 from knode.pods.volumes.types.empty_dir import in_memory
 from knode.runtime.driver import SandboxSpec
+from knode.runtime.shim.contract import SHM
 
 
 class Sandboxes:
@@ -75,15 +76,32 @@ class Sandboxes:
         await self._volumes.set_up(state.pod)
         if uses_claims(state.pod):
             await host.claims.prepare(state, host.objects.read)
+        node_ipc = await self._node_ipc()
         await self._pulls.look_for_secrets(state.pod)
         with host.metrics.sandbox(state.driver.name if spec.get('runtimeClassName') else '', host.env.clock):
-            handle = await state.driver.open(self._described(memory), self._changed)
+            handle = await state.driver.open(self._described(memory, node_ipc), self._changed)
         state.checkpoint = replace(state.checkpoint, handle=handle)
         try:
             await self._volumes.fill()
         except VolumeError:  # no container may start without them
             await self.close()
             raise
+
+    async def _node_ipc(self) -> str:
+        """Make sure of the node's IPC namespace if the pod gets it, and return its file. Raises ShimError."""
+        root = self._host.node_root
+        state = self._state
+        if (
+            root is None
+            or state.driver.capabilities.simulated
+            or not isolation.wants_nodes_ipc(state.pod, self._host.machine_programs)
+        ):
+            return ''
+        try:
+            async with root.open(SHM):
+                return str(root.ipc)
+        except OSError as e:
+            raise ShimError(f"the node's {SHM}: {os_text(e)}") from e
 
     def _refuse_impossible(self) -> None:
         why = impossible.volume_error(self._state.pod['spec'])
@@ -112,7 +130,7 @@ class Sandboxes:
     def _emit(self, level: str, reason: str, message: str) -> None:
         self._host.emit(self._state.pod, level, reason, message)
 
-    def _described(self, memory: Mapping[str, int]) -> SandboxSpec:
+    def _described(self, memory: Mapping[str, int], node_ipc: str) -> SandboxSpec:
         state = self._state
         pod = state.pod
         can = state.driver.capabilities
@@ -135,8 +153,9 @@ class Sandboxes:
             meta.get('annotations') or {},
             memory,
             hostname=etc.hostname(pod, own_network=own_network, domain=self._host.cluster_domain),
-            host_pids=bool(pod['spec'].get('hostPID')),
+            host_pids=isolation.wants_machines_pids(pod, self._host.pod_network, self._host.machine_programs),
             host_ipc=not isolation.wants_own_ipc(pod, self._host.machine_programs),
+            node_ipc=node_ipc,
             address=state.address,
             own_network=own_network and can.isolates_network,
             sysctls=sysctls,

@@ -140,6 +140,8 @@ class Mount:
     """Whether the mount's set-id bits, and its device files, have no effect. A tracer applies neither."""
     within: str = ''
     """The directory that stands for `/` while `source` is resolved; empty for the machine's root."""
+    replaced: Sequence[str] = ()
+    """Which of /dev, /proc and /sys in that directory are not the machine's."""
     propagation: str = ''
     """`HostToContainer` or `Bidirectional`; empty: later mounts pass in neither direction."""
     layers: Sequence[str] = ()
@@ -281,7 +283,9 @@ class SandboxSpec:
     host_pids: bool = False
     """Whether containers see and can signal all processes of the machine."""
     host_ipc: bool = False
-    """Whether the pod uses the machine's System V IPC and POSIX message queues."""
+    """Whether the pod uses its host's System V IPC and POSIX message queues."""
+    node_ipc: str = ''
+    """The file in `node_root` that is the IPC namespace of that host; empty if the host is the machine."""
     address: str = ''
     own_network: bool = False
     """Whether the pod has its own network namespace. Otherwise its address is one of the machine's."""

@@ -4,8 +4,9 @@ Its files lie in the agent's data directory. Its mounts exist only in a namespac
 the agent cannot enter, so forks of the zygote open paths for it. They resolve every link inside the root.
 The namespace is made when the first pod needs it.
 
-It has its own /etc/machine-id, which is the `machineID` of its Node. /sys is the machine's, so /sys/class/net lists the
-machine's interfaces. The machine's programs are there for `kubectl debug node/NAME` and `chroot /host`.
+It has its own /etc/machine-id, which is the `machineID` of its Node, and its own /dev/shm. /sys is the machine's, so
+/sys/class/net lists the machine's interfaces. Only privileged containers get the machine's /dev and /proc there
+(`knode.runtime.shim.host_paths`). The machine's programs are there for `kubectl debug node/NAME` and `chroot /host`.
 """
 
 import asyncio
@@ -13,7 +14,7 @@ import contextlib
 import errno
 import glob
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Literal, NamedTuple
@@ -25,9 +26,10 @@ from kcore.contracts import nodemounts
 from kcore.env import Env
 from knode.node.config import NodeConfig
 from knode.node.errors import ShimError
+from knode.runtime import node_etc
 from knode.runtime.driver import Handle, Mount
 from knode.runtime.kubelet_paths import KUBELET_PODS
-from knode.runtime.shim.contract import NODE_ROOT_FD
+from knode.runtime.shim.contract import NODE_ROOT_FD, OF_KERNEL
 from knode.runtime.shim.liveness import is_running
 from knode.runtime.shim.state import STATE_FILE, latest
 from knode.runtime.shim_client import ShimConnection
@@ -42,7 +44,13 @@ KUBELET_DIR = '/var/lib/kubelet'
 DIRECTORIES = (
     '/boot',
     '/etc/cni/net.d',
+    '/etc/default',
     '/etc/kubernetes',
+    '/etc/modprobe.d',
+    '/etc/modules-load.d',
+    '/etc/pki',
+    '/etc/sysctl.d',
+    '/etc/systemd/system',
     '/home',
     '/mnt',
     '/opt/cni/bin',
@@ -52,20 +60,23 @@ DIRECTORIES = (
     '/usr/lib/modules',
     '/usr/local/bin',
     '/usr/src',
+    '/var/lib/dbus',
     '/var/tmp',  # noqa: S108 — the node's own
     *(f'{KUBELET_DIR}/{name}' for name in ('device-plugins', 'plugins', 'plugins_registry', 'pod-resources', 'pods')),
 )
 LINKS = {
     '/bin': 'usr/bin',
+    '/etc/mtab': '../proc/self/mounts',
     '/lib': 'usr/lib',
     '/lib64': 'usr/lib64',
     '/sbin': 'usr/sbin',
+    '/var/lib/dbus/machine-id': '../../../etc/machine-id',
     '/var/lock': '../run/lock',
     '/var/run': '../run',
 }
-OF_KERNEL = ('/dev', '/proc', '/sys')
 READ_ONLY = (
-    '/boot', '/etc/alternatives', '/etc/localtime', '/etc/os-release', '/etc/pki', '/etc/ssl/certs', '/etc/timezone',
+    '/boot', '/etc/*-release', '/etc/alternatives', '/etc/debian_version', '/etc/localtime', '/etc/pki/ca-trust',
+    '/etc/pki/tls/cert.pem', '/etc/pki/tls/certs', '/etc/protocols', '/etc/services', '/etc/ssl/certs', '/etc/timezone',
     '/lib/modules', '/usr/bin', '/usr/lib/*-linux-gnu', '/usr/lib/ld-*', '/usr/lib/os-release', '/usr/lib64',
     '/usr/sbin', '/usr/share/ca-certificates', '/usr/share/zoneinfo', '/usr/src',
 )  # fmt: skip
@@ -74,6 +85,16 @@ READ_ONLY = (
 
 def _shown() -> list[str]:
     return [path for pattern in READ_ONLY for path in glob.glob(pattern) if os.path.exists(path)]
+
+
+def _identities(paths: Iterable[str]) -> dict[str, tuple[int, int] | None]:
+    """The device and the inode of each path; None if it cannot be reached. Blocks."""
+    found: dict[str, tuple[int, int] | None] = dict.fromkeys(paths)
+    for path in found:
+        with contextlib.suppress(OSError):  # its mount fails with the reason
+            status = os.stat(path)
+            found[path] = status.st_dev, status.st_ino
+    return found
 
 
 def misfit(mounts: Sequence[nodemounts.NodeMount]) -> str:
@@ -111,9 +132,13 @@ class OpenedPath(NamedTuple):
 class NodeRoot:
     """The root directory of a private node, with its mounts."""
 
-    def __init__(self, config: NodeConfig, env: Env, ask: Ask, *, machine_id: str, logs: Path) -> None:
-        """logs: the directory with `pods` and `containers`."""
+    def __init__(
+        self, config: NodeConfig, env: Env, ask: Ask, *, machine_id: str, logs: Path, name_server: str = ''
+    ) -> None:
+        """logs: the directory with `pods` and `containers`. name_server: the address for the node's resolv.conf."""
         self.directory = config.data_dir / 'root'
+        self.ipc = config.data_dir / 'ipc-namespace'
+        """An empty file, to which the node's IPC namespace is bound in its mount namespace."""
         self.namespace = -1
         """The descriptor of the mount namespace, once an operation has run."""
         self.used = asyncio.Event()
@@ -122,12 +147,14 @@ class NodeRoot:
         self._config = config
         self._env = env
         self._ask = ask
-        self._machine_id = machine_id
+        self._etc = node_etc.contents(config.name, machine_id, name_server)
         self._logs = logs
         self._populating = asyncio.Lock()
         self._populated = False
         self._failed: dict[str, str] = {}
         """What is wrong with each target whose mount has failed."""
+        self._sources: dict[str, tuple[int, int] | None] = {}
+        """The identities that the sources had when they were mounted. A mounted inode's number is not reused."""
         if env.disk.exists(self.directory):
             self.used.set()
 
@@ -143,7 +170,9 @@ class NodeRoot:
 
     def container_mounts(self, mount: Mount, path: str) -> list[Mount]:
         """The mounts that show a container this path of the node as `mount` asks. Raises OSError."""
-        return [replace(mount, source=path, within=str(self.directory))]
+        taken = {*self._failed, *(one.node for one in self._mounts if one.machine != one.node)}
+        replaced = tuple(top for top in OF_KERNEL if top in taken)
+        return [replace(mount, source=path, within=str(self.directory), replaced=replaced)]
 
     def mount_points(self) -> list[Path]:
         """The places in the directory that lead to files of the machine or of other pods."""
@@ -208,14 +237,16 @@ class NodeRoot:
             return
 
     async def prepare(self) -> None:
-        """Find or make the namespace. Raises OSError, ShimError."""
+        """Find or make the namespace, and mount again each source that was replaced. Raises OSError, ShimError."""
         async with self._populating:
-            if self._populated:
+            if self._populated and self._sources == await self._env.disk.offload(_identities, self._sources):
                 return
             self._env.disk.mkdir(self.directory, 0o755)
+            self._write_etc()
             if self.namespace < 0:
                 self.namespace = self._kept_by_shims()
             contents = self._contents()
+            sources = await self._env.disk.offload(_identities, [source for source, _, _ in contents['mounts']])
             async with self._run({'contents': contents}) as answer:
                 namespace = os.open(f'/proc/{answer["pid"]}/ns/mnt', os.O_RDONLY | os.O_CLOEXEC)
             self._failed.clear()
@@ -224,8 +255,12 @@ class NodeRoot:
                 if why:
                     log.warning('mount failed', source=source, target=target, err=why)
                     self._failed[target] = f'the mount of {source} at {target} has failed: {why}'
-            self.close()
-            self.namespace = namespace
+            if self.namespace < 0:
+                self.namespace = namespace
+            else:  # requests that wait for the zygote have the old number
+                os.dup2(namespace, self.namespace, inheritable=False)
+                os.close(namespace)
+            self._sources = sources
             self._populated = True
             self.used.set()
 
@@ -248,6 +283,12 @@ class NodeRoot:
                 raise OSError(answer['errno'], os.strerror(answer['errno']), answer['path'])
             yield answer
 
+    def _write_etc(self) -> None:
+        try:
+            node_etc.write(self.directory, self._etc)
+        except OSError as e:  # a pod may have given the directory away, and other paths still work
+            log.warning("files of the node's /etc not written", err=str(e))
+
     def _kept_by_shims(self) -> int:
         """The namespace of the pods that an earlier agent has started; -1 if none of them is left."""
         for path in self._config.data_dir.glob(f'pods/*/{STATE_FILE}'):
@@ -259,7 +300,6 @@ class NodeRoot:
         return -1
 
     def _contents(self) -> dict[str, Any]:
-        name = self._config.name
         mounts = [
             *((path, path, False) for path in OF_KERNEL),
             *((path, path, True) for path in _shown()),
@@ -267,11 +307,4 @@ class NodeRoot:
             (str(self._logs / 'containers'), '/var/log/containers', False),
             *(tuple(mount) for mount in sorted(self._mounts, key=lambda mount: len(mount.node))),
         ]
-        files = {
-            '/etc/machine-id': f'{self._machine_id}\n',
-            '/etc/hostname': f'{name}\n',
-            '/etc/hosts': f'127.0.0.1\tlocalhost {name}\n',
-            '/etc/passwd': 'root:x:0:0:root:/root:/bin/sh\n',
-            '/etc/group': 'root:x:0:\n',
-        }
-        return {'links': LINKS, 'directories': DIRECTORIES, 'files': files, 'mounts': mounts}
+        return {'links': LINKS, 'directories': DIRECTORIES, 'mounts': mounts, 'ipc': str(self.ipc)}

@@ -19,7 +19,7 @@ def for_pod(sandbox: SandboxSpec, ids: UserIdMode | None, *, own_pids: bool, own
             raise ShimError(f'sysctl "{name}" would change the machine: this pod shares its namespace')
     request: dict[str, Any] = {'directory': sandbox.directory, 'memory': sandbox.memory, 'sysctls': sandbox.sysctls}
     if has_namespaces:
-        request |= {'hostname': sandbox.hostname, 'own_ipc': own_ipc}
+        request |= {'hostname': sandbox.hostname, 'own_ipc': own_ipc, 'node_ipc': sandbox.node_ipc}
     if own_pids:
         request |= {'own_pids': True}
     return request | {'shared': sandbox.shared, 'node_root': sandbox.node_root >= 0}

@@ -1,8 +1,8 @@
 """Measures the CPU and memory of a pod's containers from /proc. It blocks for some 50 µs for each process.
 
 Only the pod's own processes are visited, along the kernel's lists of children. A process whose parent has ended is a
-child of the one that keeps the container's PID namespace. Where containers share one, that is the shim, and the mark in
-the environment says which container it belongs to.
+child of the one that keeps the container's PID namespace. Where containers share one, that is the shim or a child
+of it, and the mark in the environment says which container the process belongs to.
 """
 
 import os
@@ -47,9 +47,11 @@ def _roots(shim: int, running: Mapping[str, ContainerRecord]) -> dict[str, list[
     families = {i: [r.pid, *(host.children(r.keeper) if r.keeper else ())] for i, r in running.items()}
     known = {pid for r in running.values() for pid in (r.pid, r.keeper)}
     for pid in host.children(shim):
-        container_id = '' if pid in known else _marked(pid, running)
-        if container_id:
-            families[container_id].append(pid)
+        if pid not in known:
+            for orphan in [pid] if _marked(pid, running) else host.children(pid):
+                container_id = _marked(orphan, running)
+                if container_id:
+                    families[container_id].append(orphan)
     return families
 
 

@@ -172,6 +172,7 @@ NEEDS: dict[str, Need] = {
         'user-mode-linux xfsprogs e2fsprogs gcc libc6-dev',
         *('linux.uml', 'mkfs.xfs', 'mkfs.ext4', 'gcc', '/usr/include/elf.h'),
     ),
+    'tun': Need(Path('/dev/net/tun').exists, 'sudo modprobe tun'),
     'util-linux': debian('util-linux', 'setpriv', 'su', 'nsenter', 'chroot'),
     'valgrind': debian('valgrind', 'valgrind'),
     'wordpress': debian('wordpress', '/usr/share/wordpress'),

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from knode.node.errors import ContainerConfigError
 from knode.pods.host import NodeServices
-from knode.pods.isolation import wants_own_ipc
+from knode.pods.isolation import wants_machines_pids, wants_own_ipc
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
@@ -16,19 +16,19 @@ async def processes(host: NodeServices, state: PodState, container: Container, s
     # A program of the machine that runs alone uses the shim's namespace, which saves a process to keep another one.
     single = len(pod['containers']) == 1 and all(kind != 'sidecar' for _, kind in containers_of(pod))
     alone = single and container.kind != 'ephemeral'
-    spec = replace(spec, share_pids=bool(pod.get('shareProcessNamespace')) or (alone and spec.root is None))
-    spec = replace(
-        spec, host_pids=bool(pod.get('hostPID')), host_ipc=not wants_own_ipc(state.pod, host.machine_programs)
-    )
+    of_machine = wants_machines_pids(state.pod, host.pod_network, host.machine_programs)
+    of_pod = bool(pod.get('shareProcessNamespace') or (pod.get('hostPID') and not of_machine))
+    spec = replace(spec, share_pids=of_pod or (alone and spec.root is None))
+    spec = replace(spec, host_pids=of_machine, host_ipc=not wants_own_ipc(state.pod, host.machine_programs))
     target = container.spec.get('targetContainerName')
     if target:
         running = [r for r in state.records().get(target, ()) if r.running]
         if not running:
             raise ContainerConfigError(f'unable to find target container {target}')
         spec = replace(spec, pids_of=running[-1].id)
-    if pod.get('hostPID') and state.driver.capabilities.is_traced:  # the tracer then hides no process
+    if of_machine and state.driver.capabilities.is_traced:  # the tracer then hides no process
         spec = replace(spec, share_pids=True, mounts=(*spec.mounts, Mount('/proc', '/proc')))
     why = state.driver.capabilities.refusals.get('pids')
-    if why and not pod.get('hostPID'):
+    if why and not of_machine:
         return spec, [Note('SharedProcesses', f'The container sees and can signal processes of the machine: {why}')]
     return spec, ()

@@ -44,7 +44,10 @@ class Mounts:
         # A subPathExpr sees neither the image's variables nor the runtime's, such as HOSTNAME. `spec.env` has those.
         expands = any(m.get('subPathExpr') for m in container.spec.get('volumeMounts') or ())
         given = await variables(self._host, state, container.spec) if expands else {}
+        root = self._host.node_root
         try:
+            if root is not None and root.used.is_set() and sharing.uses_node_root(self._host, state):
+                await root.prepare()  # the source of a --mount may have been replaced since the volumes were set up
             return self._describe(state, container, spec, given)
         except OSError as e:
             raise ContainerConfigError(f'failed to prepare the mounts of container "{spec.name}": {os_text(e)}') from e

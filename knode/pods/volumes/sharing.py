@@ -3,6 +3,7 @@
 import os
 
 from knode.pods.host import NodeServices
+from knode.pods.isolation import wants_nodes_ipc
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 
@@ -22,10 +23,14 @@ def in_node(host: NodeServices, state: PodState, name: str) -> str:
 
 
 def uses_node_root(host: NodeServices, state: PodState) -> bool:
-    """Whether a volume or a device of the pod may lie in the node's root directory."""
+    """Whether a volume, a device or the /dev/shm of the pod may lie in the node's root directory."""
     used = any(in_node(host, state, volume['name']) for volume in state.pod['spec'].get('volumes') or ())
     used |= bool(left_out(state))  # an ephemeral container may need them
-    return used or any(claim['plugins'] for claim in state.checkpoint.claims)
+    return (
+        used
+        or wants_nodes_ipc(state.pod, host.machine_programs)
+        or any(claim['plugins'] for claim in state.checkpoint.claims)
+    )
 
 
 def node_namespace(host: NodeServices, state: PodState) -> int:

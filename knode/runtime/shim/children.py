@@ -6,9 +6,9 @@ from contextlib import AbstractContextManager
 from typing import Any, NamedTuple
 
 from knode.node.linux import host
-from knode.runtime.shim import own_ids
+from knode.runtime.shim import own_ids, pause
 from knode.runtime.shim.child import Started, spawn
-from knode.runtime.shim.client import Client
+from knode.runtime.shim.client import RECEIVE_BYTES, Client
 from knode.runtime.shim.container import Container
 from knode.runtime.shim.loop import Loop
 from knode.runtime.shim.namespaced import NamespaceSandbox
@@ -50,6 +50,8 @@ class Children:
         """The pids of the children that belong to the sandbox, and to no container."""
         self._own_ids: own_ids.OwnIds | None = None
         self._switches = Switches(loop, self._users)
+        self._loop = loop
+        self._pause: pause.Pause | None = None
 
     def start(self, c: Container, spec: dict[str, Any], stdio: Sequence[int], *, tty: bool) -> None:
         """Start a container's process. Raises StartError."""
@@ -93,8 +95,11 @@ class Children:
         if target and target.running:
             with self.pids.beside(target.pid):
                 return spawn(spec, stdio, self._sandbox, tty=tty)
-        if not self.pids.own or spec['share_pids']:
+        if not self.pids.own or (spec['share_pids'] and self._shares_with_shim(spec)):
             return spawn(spec, stdio, self._sandbox, tty=tty)
+        if spec['share_pids']:
+            with self.pids.inside(self._shared_pids()):
+                return spawn(spec, stdio, self._sandbox, tty=tty)
         with self.pids.new():
             if spec['root']:
                 return spawn(spec, stdio, self._sandbox, tty=tty)
@@ -104,6 +109,33 @@ class Children:
             except StartError:
                 kill(c.keeper, KILL)
                 raise
+
+    def _shares_with_shim(self, spec: Mapping[str, Any]) -> bool:
+        """Whether the pod's shared PID namespace is the shim's, since its first container has the machine's files."""
+        programs = (c for c in self._containers.values() if c.running and not c.keeper and not c.surroundings['root'])
+        return self._pause is None and (not spec['root'] or any(programs))
+
+    def _shared_pids(self) -> int:
+        """The PID namespace that the pod's containers share. It is made for the first of them. Raises OSError."""
+        if self._pause is None:
+            with self.pids.new():
+                self._pause = pause.start()
+            reaped = self._pause.reaped
+            self._loop.watch(reaped, lambda _: self._on_reaped(reaped))
+        return self._pause.namespace
+
+    def _on_reaped(self, reaped: int) -> None:
+        """An orphan has ended, and may have left others."""
+        if os.read(reaped, RECEIVE_BYTES):
+            self._sweep_orphans([c for c in self._containers.values() if c.running])
+        else:
+            self._forget_pause()
+
+    def _forget_pause(self) -> None:
+        if self._pause is not None:
+            self._loop.unwatch(self._pause.reaped)
+            self._pause.close()
+            self._pause = None
 
     def run_beside(self, session: Session, spec: Mapping[str, Any], stdio: Sequence[int], *, tty: bool) -> int:
         """Start an exec command in a container's namespaces, and return its pid. Raises StartError."""
@@ -155,13 +187,17 @@ class Children:
         alive = [c for c in self._containers.values() if c.running]
         if self.pids.own and not alive:
             kill(ALL_PROCESSES, KILL)
+            self._forget_pause()
         elif not self.pids.own or any(not c.keeper for c in alive):
             self._sweep_orphans(alive)
 
     def _sweep_orphans(self, alive: Sequence[Container]) -> None:
-        """Kill orphans of ended containers. Those that share the shim's PID namespace have become its children."""
+        """Kill orphans of ended containers. They have become children of process 1 of a shared PID namespace."""
         known = {c.record['pid'] for c in alive} | {s.host_pid for s in self.sessions.values()}
-        for pid in self.pids.orphans(known | self._helpers):
+        orphans = (
+            self.pids.orphans(known | self._helpers) if self._pause is None else host.children(self._pause.host_pid)
+        )
+        for pid in orphans:
             # Without a mark its container is unknown: it lives as long as any container does.
             mark = host.environ(pid)
             if not alive or any(c.marks(mark) for c in self._containers.values() if not c.running):

@@ -9,6 +9,9 @@ TERM_GRACE_S = 5.0
 """The containers' grace period when the shim itself gets SIGTERM."""
 NODE_ROOT_FD = 200
 """The descriptor under which a shim keeps the mount namespace of its node's root directory."""
+OF_KERNEL = ('/dev', '/proc', '/sys')
+"""The kernel's file systems, which a node's root directory has from the machine."""
+SHM = '/dev/shm'  # noqa: S108 — a mount path
 OF_CSI = 'kubernetes.io~csi'
 """The directory among a pod's `volumes` there whose mounts belong to CSI drivers."""
 UNOWNED_XATTR = 'user.kubeling.unowned'

@@ -3,7 +3,18 @@
 from collections.abc import Mapping
 
 from knode.node.linux import kernel
-from knode.runtime.shim import adoption, devices, identity, interpreter, machine_layer, mounts, own_ids, rootfs
+from knode.runtime.shim import (
+    adoption,
+    devices,
+    host_paths,
+    identity,
+    interpreter,
+    keyrings,
+    machine_layer,
+    mounts,
+    own_ids,
+    rootfs,
+)
 from knode.runtime.shim.sandbox import Spec, StartError
 from knode.runtime.shim.users import Users
 
@@ -23,6 +34,8 @@ class NamespaceSandbox:
         if spec.get('own_mounts'):
             _arrange_mounts(spec, beside, tty=tty)
         devices.reopen_null_input()
+        if spec.get('root') or spec.get('layer'):  # a program of the machine keeps its user's
+            keyrings.leave(privileged=spec['privileged'])
         if spec.get('root'):  # no link of /proc may lead out of the container
             kernel.suspend_capabilities(SYS_PTRACE)
             kernel.close_descriptors(but=(report, *self.users.namespaces.values(), *spec.get('own_ids', ())[:1]))
@@ -50,7 +63,7 @@ def _arrange_mounts(spec: Spec, beside: int, *, tty: bool) -> None:
         own_groups = spec['root'] or spec.get('cgroup_view')
         kernel.join(beside, kernel.CLONE_NEWNS | (kernel.CLONE_NEWCGROUP if own_groups else 0))
     elif spec['root']:
-        rootfs.enter(spec, tty=tty)
+        rootfs.enter(host_paths.confine(spec), tty=tty)
     elif spec.get('layer'):
         machine_layer.enter(spec)
     else:

@@ -2,7 +2,8 @@
 
 The root is a shared mount there. The shims of the pods that use it start from this namespace, so a mount below the
 root reaches all of them. No process owns the namespace: the agent and these shims each keep a descriptor of it, and the
-kernel ends it with the last one. The machine never sees its mounts.
+kernel ends it with the last one. The machine never sees its mounts. The node's IPC namespace is bound to a file there,
+and so lives as long.
 Source: the kernel's filesystems/sharedsubtree.rst, mount_namespaces(7).
 """
 
@@ -14,11 +15,11 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-from knode.node.linux import host, kernel
+from knode.node.linux import kernel
 from knode.node.linux.kernel import MS_BIND, MS_NODEV, MS_NOSUID, MS_RDONLY, MS_REC, MS_SHARED, MS_SLAVE
 from knode.runtime.shim import pod_volumes
-from knode.runtime.shim.contract import NODE_ROOT_FD
-from knode.runtime.shim.mounts import UNDER, cover, open_within
+from knode.runtime.shim.contract import NODE_ROOT_FD, OF_KERNEL, SHM
+from knode.runtime.shim.mounts import UNDER, cover, detach_all, open_within
 
 
 def enter(namespace: int) -> None:
@@ -26,6 +27,13 @@ def enter(namespace: int) -> None:
     os.dup2(namespace, NODE_ROOT_FD, inheritable=False)
     os.close(namespace)
     kernel.join(NODE_ROOT_FD, kernel.CLONE_NEWNS)
+
+
+def join_ipc(path: str) -> None:
+    """Enter the node's IPC namespace, after `enter`. Raises OSError."""
+    namespace = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    kernel.join(namespace, kernel.CLONE_NEWIPC)
+    os.close(namespace)
 
 
 def run(operation: Mapping[str, Any], namespace: int) -> dict[str, Any]:
@@ -84,18 +92,24 @@ def _populate(root: str, contents: Mapping[str, Any], namespace: int) -> dict[st
     if new:
         kernel.unshare(kernel.CLONE_NEWNS)
         kernel.mount('none', '/', flags=MS_REC | MS_SLAVE)
+    _keep_ipc(contents['ipc'])
     trees = []
     failed = {}
     for source, target, read_only in contents['mounts']:
-        try:
-            trees.append((kernel.copy_tree(source), target, read_only))
-        except OSError as e:
-            failed[target] = str(e.strerror)
+        if new or not (source == target and target in OF_KERNEL):  # `host_paths` relies on one mount of each
+            try:
+                trees.append((kernel.copy_tree(source), target, read_only))
+            except OSError as e:
+                failed[target] = str(e.strerror)
+    shm = os.stat(SHM) if os.path.exists(SHM) else None
     if new:
         kernel.mount(root, root, flags=MS_BIND)
     _confine(root)
     if new:  # later these paths may lead into directories of the machine
         _make_files(contents)
+    if shm and (new or not os.path.exists(SHM) or os.path.samestat(shm, os.stat(SHM))):
+        after_dev = 1 if new else 0
+        trees.insert(after_dev, (kernel.new_tree('tmpfs', MS_NOSUID | MS_NODEV, 'mode=1777'), SHM, False))
     for n, (tree, target, read_only) in enumerate(trees, 1):
         if not any(f'{target}/'.startswith(f'{later}/') for _, later, _ in trees[n:]):  # else that one covers it
             try:
@@ -106,6 +120,16 @@ def _populate(root: str, contents: Mapping[str, Any], namespace: int) -> dict[st
     return failed
 
 
+def _keep_ipc(path: str) -> None:
+    """Bind a new IPC namespace to a file, unless it has one."""
+    own = '/proc/self/ns/ipc'
+    with contextlib.suppress(FileExistsError):
+        os.mknod(path, 0o600)
+    if os.stat(path).st_dev != os.stat(own).st_dev:
+        kernel.unshare(kernel.CLONE_NEWIPC)
+        kernel.mount(own, path, flags=MS_BIND)
+
+
 def _make_files(contents: Mapping[str, Any]) -> None:
     for path, target in contents['links'].items():
         _make(os.path.dirname(path), 'directory')
@@ -114,9 +138,6 @@ def _make_files(contents: Mapping[str, Any]) -> None:
     kernel.mount('tmpfs', _make('/run', 'directory'), 'tmpfs', MS_NOSUID | MS_NODEV, 'mode=755')
     for path in contents['directories']:
         _make(path, 'directory')
-    for path, text in contents['files'].items():
-        if not os.path.lexists(path):
-            host.replace_file(os.path.realpath(path), text.encode(), sync=False)
     os.chmod(_make('/tmp', 'directory'), 0o1777)  # noqa: S103, S108 — the node's own
 
 
@@ -136,6 +157,7 @@ def _attach(tree: int, target: str, *, read_only: bool) -> None:
         raise OSError(errno.ENOTDIR, 'a file and a directory cannot cover each other')
     shown = f'{target}/{UNDER}' if _is_covered(target) else target
     if not os.path.samestat(source, os.stat(shown)):
+        detach_all(target)  # nothing can be mounted on a source that was removed
         kernel.set_propagation(tree, MS_SLAVE)  # it may contain the root itself
         kernel.attach_tree(kernel.restrict(tree, MS_RDONLY, recursive=True) if read_only else tree, target)
 

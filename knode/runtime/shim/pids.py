@@ -1,8 +1,9 @@
-"""The PID namespaces of a pod: its shim's, and those of the containers that do not share it.
+"""The PID namespaces of a pod: its shim's, and those of its containers inside that.
 
 A shim is the first process of its pod's namespace: with it the kernel ends whatever is left there, wherever in the
-process tree it went. In a pod of the machine's own namespace (`hostPID`, or a kernel that gives no other) that is done
-by hand: the shim is a child subreaper there, and a mark in the environment identifies an orphan's container.
+process tree it went. In a pod of the machine's own namespace (`hostPID` for a pod that may reach the machine,
+or a kernel that gives no other) that is done by hand: the shim is a child subreaper there, and a mark in the
+environment identifies an orphan's container.
 Source: pid_namespaces(7).
 """
 
@@ -33,6 +34,15 @@ class Pids:
     def new(self) -> Iterator[None]:
         """Put new children into a new PID namespace, whose first process is the next child. Raises OSError."""
         kernel.unshare(kernel.CLONE_NEWPID)
+        try:
+            yield
+        finally:
+            kernel.join(self._ours, kernel.CLONE_NEWPID)
+
+    @contextlib.contextmanager
+    def inside(self, namespace: int) -> Iterator[None]:
+        """Put new children into a PID namespace that `new` has made. Raises OSError."""
+        kernel.join(namespace, kernel.CLONE_NEWPID)
         try:
             yield
         finally:

@@ -21,7 +21,7 @@ def fork(request: Mapping[str, Any]) -> int:
 
 
 def enter(request: Mapping[str, Any]) -> None:
-    """Give the child of `fork` the pod's host name, sysctls, directory and volumes in memory. Raises OSError.
+    """Give the child of `fork` the pod's IPC, host name, sysctls, directory and volumes in memory. Raises OSError.
 
     The request's `node_root` has to be a descriptor by now, or -1.
     """
@@ -29,6 +29,8 @@ def enter(request: Mapping[str, Any]) -> None:
     in_node = request['node_root'] >= 0
     if in_node:
         node_root.enter(request['node_root'])
+    if request.get('node_ipc'):
+        node_root.join_ipc(request['node_ipc'])
     if request.get('hostname'):
         kernel.set_hostname(request['hostname'])
     for name, value in request['sysctls'].items():

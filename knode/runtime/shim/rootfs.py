@@ -44,6 +44,7 @@ MASKED = tuple(
     )
 )
 READ_ONLY = tuple(filter(os.path.exists, ('/proc/bus', '/proc/fs', '/proc/irq', '/proc/sys', '/proc/sysrq-trigger')))
+DEV_OPTIONS = 'mode=755,size=65536k'
 CONSOLE = '/dev/console'
 PROC_FILES = frozenset(f'/proc/{n}' for n in ('cpuinfo', 'diskstats', 'loadavg', 'meminfo', 'stat', 'swaps', 'uptime'))
 
@@ -82,7 +83,8 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
     pivot(root['upper'])
     for path in root['volumes']:
         _make_directory(path)
-    _make_dev(in_dev, 0 if privileged else MS_NODEV)
+    kernel.mount('tmpfs', '/dev', 'tmpfs', MS_NOSUID if privileged else MS_NOSUID | MS_NODEV, DEV_OPTIONS)
+    fill_dev('/dev', in_dev)
     for fd, target in system:
         kernel.attach_tree(fd, target)
     if spec['read_only_root']:
@@ -97,7 +99,7 @@ def enter(spec: Mapping[str, Any], *, tty: bool) -> None:
         if os.access(target, os.F_OK):
             kernel.attach_tree(fd, target)
     if masked:
-        _mask()
+        mask(MASKED)
     if spec['read_only_root']:
         kernel.set_read_only('/', value=True, recursive=False)
     if tty:  # reopened, so that ttyname(3) finds it
@@ -196,27 +198,28 @@ def _make_directory(path: str) -> None:
         os.makedirs(os.path.realpath(path))
 
 
-def _make_dev(trees: Sequence[Tree], flags: int) -> None:
-    kernel.mount('tmpfs', '/dev', 'tmpfs', MS_NOSUID | flags, 'mode=755,size=65536k')
-    for tree in trees:
-        if not os.access(tree.target, os.F_OK):
-            _make_like(tree.fd, tree.target)
-        kernel.attach_tree(*tree)
+def fill_dev(dev: str, trees: Sequence[Tree]) -> None:
+    """Make an empty directory a /dev with these mounts, the usual links, and terminals of its own."""
+    for fd, target in trees:
+        path = dev + target.removeprefix('/dev')
+        if not os.access(path, os.F_OK):
+            _make_like(fd, path)
+        kernel.attach_tree(fd, path)
     for name, target in DEV_LINKS.items():
-        os.symlink(target, f'/dev/{name}')
-    os.mkdir('/dev/pts')
-    kernel.mount('devpts', '/dev/pts', 'devpts', MS_NOSUID | MS_NOEXEC, 'newinstance,ptmxmode=0666,mode=0620')
-    _mount_queues()
+        os.symlink(target, f'{dev}/{name}')
+    os.mkdir(f'{dev}/pts')
+    kernel.mount('devpts', f'{dev}/pts', 'devpts', MS_NOSUID | MS_NOEXEC, 'newinstance,ptmxmode=0666,mode=0620')
+    _mount_queues(f'{dev}/mqueue')
 
 
-def _mount_queues() -> None:
+def _mount_queues(path: str) -> None:
     """Show the POSIX message queues of the pod in /dev/mqueue.
 
     The directory stays empty if the kernel has no such queues, or if they are the machine's and the agent is not root.
     """
-    os.mkdir('/dev/mqueue')
+    os.mkdir(path)
     try:
-        kernel.mount('mqueue', '/dev/mqueue', 'mqueue', INERT)
+        kernel.mount('mqueue', path, 'mqueue', INERT)
     except OSError as e:
         if e.errno not in {errno.ENODEV, errno.EPERM, errno.EACCES}:
             raise
@@ -261,8 +264,8 @@ def make_read_only(paths: Sequence[str]) -> None:
             kernel.attach_tree(kernel.restrict(kernel.copy_tree(path), MS_RDONLY, recursive=True), path)
 
 
-def _mask() -> None:
-    for path in MASKED:
+def mask(paths: Sequence[str]) -> None:
+    for path in paths:
         if os.path.isdir(path):
             kernel.mount('tmpfs', path, 'tmpfs', MS_RDONLY)
         elif os.access(path, os.F_OK):  # a volume may cover it

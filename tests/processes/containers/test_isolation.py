@@ -158,13 +158,13 @@ async def test_a_privileged_container_may_mount(pods):
     assert await pods.script('mount -t tmpfs x /home && echo mounted', **secured(privileged=True)) == ['mounted']
 
 
-async def test_a_pod_shares_the_machines_namespaces_when_it_asks_for_them(pods):
+async def test_a_pod_gets_the_machines_namespaces_that_it_asks_for_unless_its_node_is_private(pods):
     kinds = ('net', 'pid', 'ipc')
     script = '; '.join(f'readlink /proc/self/ns/{kind}' for kind in kinds)
     ours = [os.readlink(f'/proc/self/ns/{kind}') for kind in kinds]
-    network, *others = await pods.script(script, hostNetwork=True, hostPID=True, hostIPC=True)
-    assert (network != ours[0]) == pods.machine.is_private
-    assert others == ours[1:]
+    found = await pods.script(script, hostNetwork=True, hostPID=True, hostIPC=True)
+    assert [name for name in found if name in ours] == ([] if pods.machine.is_private else ours)
+    assert await pods.script('readlink /proc/self/ns/pid', 'r', hostPID=True, **secured(privileged=True)) == [ours[1]]
     assert len({*await pods.script(script, 'q'), *ours}) == 6
 
 
@@ -176,7 +176,7 @@ async def test_containers_of_a_pod_share_memory_and_processes_only_on_request(po
     found = pods.sh(
         'p', 'cat /dev/shm/x; cat /proc/[0-9]*/comm | grep -cx sleep; cat /proc/1/root/etc/os-release; true', '-c', 'b'
     )
-    first_root = [] if shared else ['ID=kubeling-test']  # a shared namespace begins with the shim
+    first_root = [] if shared else ['ID=kubeling-test']  # a shared namespace begins with a process without files
     assert found.split()[:3] == ['hello', '2' if shared else '1', *first_root]
 
 

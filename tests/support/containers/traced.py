@@ -11,7 +11,7 @@ EXCEPTIONS = {
         'test_a_plugin_prepares_a_claim_and_undoes_that_after_its_last_pod_although_the_agent_dies',
     ),
     'a traced pod has no namespaces': (
-        'test_a_pod_shares_the_machines_namespaces_when_it_asks_for_them',
+        'test_a_pod_gets_the_machines_namespaces_that_it_asks_for_unless_its_node_is_private',
         'test_dev_shm_has_64_mib_and_runs_no_programs',
         'test_a_container_in_a_control_group_does_not_swap',
         'test_no_memory_of_a_pod_lies_in_the_machines_dev_shm',

@@ -148,8 +148,10 @@ async def static_annotation(t):
 @trial('`shareProcessNamespace`')
 async def shared_processes(t):
     more = {'securityContext': {'capabilities': {'add': ['SYS_PTRACE']}}} if t.is_control else {}
-    script = f'cat /proc/1/root{t.site.file} /proc/1/cwd/../../../../../../../../../../..{t.site.file}'
-    return await t.run('shim', script, image=t.site.image, spec={'shareProcessNamespace': True}, **more)
+    shim = '$PPID' if t.is_control else '1'  # only a pod with the machine's processes sees its shim
+    script = f'cat /proc/{shim}/root{t.site.file} /proc/{shim}/cwd/../../../../../../../../../../..{t.site.file}'
+    spec = {'hostPID' if t.is_control else 'shareProcessNamespace': True}
+    return await t.run('shim', script, image=t.site.image, spec=spec, **more)
 
 
 @trial('`hostIPC`')

@@ -25,7 +25,7 @@ SYSCTL = {'securityContext': {'sysctls': [{'name': 'net.ipv4.tcp_syncookies', 'v
 
 @pytest.fixture
 def opening(env, tmp_path, make_pod, make_state):
-    async def opening(spec, can=ISOLATING, *, address='127.64.0.2', fill_error=None):
+    async def opening(spec, can=ISOLATING, *, address='127.64.0.2', fill_error=None, root=None):
         """Try to open a pod's first sandbox, and return the node with its driver and its events."""
         driver = {'name': 'process', 'remove': AsyncMock(), 'open': AsyncMock(return_value=Handle('x', 'u1', '', 1, 1))}
         state = make_state(make_pod(**spec), can=can, **driver)
@@ -43,9 +43,9 @@ def opening(env, tmp_path, make_pod, make_state):
             memory=MemoryVolumes(),
             gates=DEFAULT,
             cluster_domain='test',
-            pod_network='auto',
+            pod_network='private' if root else 'auto',
             log_directory=None,
-            node_root=None,
+            node_root=root,
             volume_view=None,
         )
         volumes = SimpleNamespace(
@@ -99,9 +99,27 @@ async def test_a_sandbox_shares_with_the_machine_what_the_pod_asks_for_or_is_war
 
 
 @pytest.mark.parametrize(
+    ('image', 'given'),
+    [('app:1', (False, '/node/ipc', 7)), ('host:/bin/true', (True, '', -1))],
+    ids=['image', 'program'],
+)
+async def test_on_a_private_node_only_a_host_program_gets_the_machine_as_its_host(opening, image, given):
+    root = Mock(ipc='/node/ipc', namespace=7, open=lambda path: contextlib.nullcontext())
+    node = await opening({'hostPID': True, 'hostIPC': True, 'containers': [{'name': 'c', 'image': image}]}, root=root)
+    sandbox, _ = node.driver.open.call_args.args
+    assert (sandbox.host_pids, sandbox.node_ipc, sandbox.node_root) == given
+
+
+@pytest.mark.parametrize(
     ('spec', 'given', 'reason', 'words'),
     [
         ({}, {'address': ''}, 'FailedCreatePodSandBox', 'the range is full'),
+        (
+            {'hostIPC': True},
+            {'root': Mock(open=Mock(side_effect=OSError(5, 'lost')))},
+            'FailedCreatePodSandBox',
+            "node's /dev/shm",
+        ),
         ({'securityContext': {'runAsGroup': 1}}, {}, 'FailedCreatePodSandBox', 'specified without user'),
         (
             {'resources': {'limits': {'memory': '1'}}, 'volumes': [{'name': 'kube-api-access-x'}]},

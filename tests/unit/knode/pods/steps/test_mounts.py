@@ -1,8 +1,11 @@
 """The mounts that a container gets: of its volumes, of its devices, and those that the node adds."""
 
+import asyncio
+import errno
 import os
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -266,6 +269,34 @@ async def test_containers_share_a_dev_shm_of_their_pod_unless_they_have_the_mach
     assert (await start(image=stand_in('busybox'))).mounts['/dev/shm'] == mount
     assert (await start(pod={'hostIPC': True})).mounts['/dev/shm'] == Mount('/dev/shm', '/dev/shm')
     assert '/dev/shm' not in (await start(image=PROGRAM)).mounts
+
+
+@pytest.mark.parametrize('is_old', [False, True])
+async def test_host_ipc_gives_a_private_nodes_dev_shm_unless_the_pod_has_the_machines_ipc(
+    start, make_root, monkeypatch, is_old
+):
+    root = make_root(NodeRoot)
+    monkeypatch.setattr(os.path, 'samefile', lambda *paths: is_old and paths == ('/proc/1/ns/ipc', '/proc/self/ns/ipc'))
+    mount = (await start(pod={'hostIPC': True}, node={'node_root': root})).mounts['/dev/shm']
+    assert mount == Mount('/dev/shm', '/dev/shm', within='' if is_old else str(root.directory))
+
+
+async def test_a_container_waits_if_its_nodes_dev_shm_cannot_be_found(start):
+    root = Mock(used=asyncio.Event(), container_mounts=Mock(side_effect=OSError(errno.ELOOP, 'a loop')))
+    refusal = (await start(pod={'hostIPC': True}, can=TRACED, node={'node_root': root})).refusal
+    assert refusal.startswith('CreateContainerConfigError: failed to prepare /dev/shm of container "c": ')
+
+
+async def test_a_node_looks_after_its_mounts_before_each_container_that_may_use_them(mounting, volume_path, make_root):
+    root = make_root(NodeRoot)
+    root.prepare = AsyncMock()
+    root.used.set()
+    await mounting(EMPTY, node={'node_root': root})
+    root.prepare.assert_not_awaited()
+    volume_path.rmdir()
+    volume_path.symlink_to(root.directory / 'data')
+    await mounting(HOST, node={'node_root': root})
+    root.prepare.assert_awaited_once()
 
 
 async def test_each_attempt_has_a_termination_file_for_any_user_and_the_last_two_are_kept(start):

@@ -174,6 +174,25 @@ async def test_a_container_shares_processes_and_ipc_only_as_its_pod_asks(start, 
     assert ('/proc' in started.mounts) == (can is TRACED and 'hostPID' in pod)
 
 
+@pytest.mark.parametrize('can', [ROOT, TRACED])
+@pytest.mark.parametrize(
+    ('image', 'pod', 'of_machine'),
+    [
+        (IMAGE, {}, False),
+        (IMAGE, {'ephemeralContainers': [OTHER | {'securityContext': {'privileged': True}}]}, False),
+        (IMAGE, {'initContainers': [OTHER | {'securityContext': {'privileged': True}}]}, True),
+        (PROGRAM, {}, True),
+    ],
+)
+async def test_on_a_private_node_host_pid_ends_at_a_pod_that_may_not_reach_the_machine(
+    start, can, image, pod, of_machine
+):
+    started = await start(image=image, can=can, pod={'hostPID': True, **pod}, node={'pod_network': 'private'})
+    assert started.spec.host_pids == of_machine
+    assert started.spec.share_pids or of_machine
+    assert ('/proc' in started.mounts) == (can is TRACED and of_machine)
+
+
 async def test_an_ephemeral_container_joins_the_running_attempt_of_its_target(start, make_record):
     pod = {'containers': [OTHER], 'ephemeralContainers': [C | {'targetContainerName': 'other'}]}
     ended = make_record('other', ended=1)
