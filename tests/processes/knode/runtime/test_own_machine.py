@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from kcore.tracing.syscalls import SYSCALL_NUMBERS
-from knode.node.linux import host, kernel
+from knode.node.linux import host, kernel, userns
 from knode.runtime import usage, zygote
 from knode.runtime.driver import Mount
 from knode.runtime.shim import keyrings
@@ -109,6 +109,14 @@ async def test_the_nodes_sys_is_read_only_with_its_control_groups(node):
     mount = node.host_path('/', '/host', propagation='HostToContainer')
     assert await node.output(script, mount, privileged=True) == ['writable', '/host/sys/kernel']
     assert await node.output(script, mount) == ['/host/sys/kernel']
+
+
+async def test_later_mounts_of_the_node_still_reach_a_container_that_follows_them(node):
+    pod = await node.pod()
+    follower = await node.container(pod, 'exec sleep 1000', node.host_path('/', '/host', propagation='HostToContainer'))
+    both = node.host_path('/mnt', '/mnt', propagation='Bidirectional')
+    await node.output('busybox mount -t tmpfs x /mnt && touch /mnt/later', both, privileged=True)
+    assert await node.ask(pod, follower, 'ls /host/mnt') == ['later']
 
 
 async def test_the_nodes_proc_can_take_the_place_of_the_containers(node):
@@ -217,7 +225,7 @@ async def test_neither_a_container_nor_its_exec_reads_a_key_by_its_serial_number
 @pytest.mark.parametrize('privileged', [False, True])
 def test_a_container_leaves_the_session_keyring(word, privileged):
     def run():
-        kernel.unshare(kernel.CLONE_NEWUSER if os.geteuid() else 0)
+        userns.enter(userns.best_user_id_mode())
         kernel.join_session_keyring(None)
         add_key(word, SESSION_KEYRING, 0x3F000000)  # only its possessors see it
 

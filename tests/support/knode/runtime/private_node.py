@@ -25,11 +25,11 @@ class Node(Rig):
         super().__init__(env, driver, directory / 'node/pods')
         self.directory = directory
         self.dist = directory / 'dist'
-        for name in ('dist', 'layer/bin', 'logs/pods', 'logs/containers', 'node'):
+        for name in ('dist', 'store/layer/bin', 'logs/pods', 'logs/containers', 'node'):
             (directory / name).mkdir(parents=True)
-        shutil.copy(shutil.which('busybox'), directory / 'layer/bin')
+        shutil.copy(shutil.which('busybox'), directory / 'store/layer/bin')
         for name in ('sh', 'cat', 'ls', 'sleep', 'readlink', 'touch', 'grep', 'setsid', 'stat', 'mv', 'id'):
-            (directory / 'layer/bin' / name).symlink_to('busybox')
+            (directory / 'store/layer/bin' / name).symlink_to('busybox')
         self.files = self._new_root()
 
     def _new_root(self, *mounts):
@@ -74,7 +74,7 @@ class Node(Rig):
             name=own.name,
             cwd='/',
             env={'PATH': '/bin'},
-            root=ImageRoot([str(self.directory / 'layer')], str(own / 'upper'), str(own / 'work'), user or '0:0'),
+            root=ImageRoot([str(self.directory / 'store/layer')], str(own / 'upper'), str(own / 'work'), user or '0:0'),
             mounts=mounts,
             privileged=privileged,
             capabilities=security.bounding(context, Capabilities(change_user=True)),
