@@ -28,6 +28,7 @@ pytestmark = pytest.mark.needs('userns', 'busybox')
 LIBC = ctypes.CDLL(None, use_errno=True)
 PROCESS_KEYRING = -2
 SESSION_KEYRING = -3
+KEYCTL_GET_KEYRING_ID = 0
 KEYCTL_SETPERM = 5
 KEYCTL_READ = 11
 KEYCTL_INVALIDATE = 21
@@ -237,12 +238,14 @@ def test_a_container_leaves_the_session_keyring(word, privileged):
     assert Fork(run).result() == (True, False)
 
 
-async def test_containers_take_one_key_of_their_users_quota_together(node):
-    pod = await node.pod()
-    await node.container(pod)
-    before = Path('/proc/keys').read_text().count(keyrings.EMPTY.decode())
-    await node.container(await node.pod())
-    assert 0 < Path('/proc/keys').read_text().count(keyrings.EMPTY.decode()) <= before
+def test_those_who_join_a_named_keyring_take_one_key_of_their_users_quota_together(word):
+    def join():
+        kernel.join_session_keyring(None)
+        kernel.join_session_keyring(word.encode())
+        return LIBC.syscall(SYSCALL_NUMBERS['keyctl'], KEYCTL_GET_KEYRING_ID, SESSION_KEYRING, 0)
+
+    first, second = Fork(lambda: (join(), Fork(join).result())).result()
+    assert first == second > 0
 
 
 async def test_process_1_of_shared_processes_leads_a_debugger_to_no_file(node, word, tmp_path):
