@@ -62,6 +62,12 @@ STARTS: Remedies = (
         'The mount point cannot be created inside a read-only volume. Choose a mountPath outside that volume, '
         'or combine both sources in one projected volume.',
     ),
+    (
+        r'error mounting volumes: .*move_mount: no such file',
+        "The volume's file or directory was removed. If it is the source of a --mount, create it again on the machine: "
+        "the container's next start gets it.",
+    ),
+    (r"volumes: the node's /\w+ has been moved", 'A pod has changed the node. Run `kctl cluster restart`.'),
     (r'error mounting volumes', 'Correct the entry in volumeMounts with the path that the message names.'),
     (
         r'exec: "[^" ]+ [^"]*": (?:executable file not found|stat )',

@@ -84,9 +84,7 @@ class TracedNodeRoot(NodeRoot):
         for path, link in contents['links'].items():
             if not os.path.lexists(self.outside(path)):
                 self.outside(path).symlink_to(link)
-        for path, text in contents['files'].items():
-            if not os.path.lexists(self.outside(path)):
-                self._env.disk.replace(self.outside(path), text.encode(), sync=False)
+        self._write_etc()
         for source, path, read_only in contents['mounts']:
             target = self._resolve(path)
             for covered in [known for known in self._table if target in known.parents]:

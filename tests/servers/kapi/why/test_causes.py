@@ -110,6 +110,8 @@ async def test_a_pull_of_an_image_that_the_node_has_is_blamed_on_the_pull_policy
         (remedies.EXECS, 'exec /run.sh: no such file or directory', 'its interpreter'),
         (remedies.STARTS, 'exec: "/run.sh": permission denied', 'defaultMode: 0755'),
         (remedies.STARTS, 'error mounting volumes: mount path "/etc/a": not a directory', 'set subPath'),
+        (remedies.STARTS, 'error mounting volumes: /dist: move_mount: no such file or directory', 'create it again'),
+        (remedies.STARTS, "error mounting volumes: the node's /proc has been moved or covered", 'cluster restart'),
         (remedies.STARTS, 'container has runAsNonRoot and image will run as root', 'runAsUser'),
         (remedies.SETUPS, 'configmap references non-existent config key: a.ini', 'Add the key a.ini'),
     ],
