@@ -43,6 +43,7 @@ def opening(env, tmp_path, make_pod, make_state):
             memory=MemoryVolumes(),
             gates=DEFAULT,
             cluster_domain='test',
+            machine_programs='allow',
             pod_network='private' if root else 'auto',
             log_directory=None,
             node_root=root,
