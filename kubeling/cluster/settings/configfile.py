@@ -126,6 +126,16 @@ def export(data: Path, env: Env) -> None:
     _export(_read(data / CONFIG_FILE, env))
 
 
+def variables(data: Path, env: Env) -> dict[str, str]:
+    """The variables that `export` would set in an empty environment. Raises ClusterError, OSError."""
+    return dict(_variables(_read(data / CONFIG_FILE, env)))
+
+
+def variable_of(role: Role, key: str) -> str:
+    """The environment variable that stands for a key of a component's section."""
+    return config_class(role).env_prefix + key.replace('-', '_').upper()
+
+
 def check(data: Path, components: Iterable[Component], env: Env) -> None:
     """Refuse settings that a flag would override. Raises ClusterError; SystemExit for a wrong value."""
     content = _read(data / CONFIG_FILE, env).texts
@@ -164,6 +174,11 @@ def _refuse_unknown(file: Path, keys: Iterable[object], known: Collection[str], 
 
 
 def _export(file: ConfigFile) -> None:
+    for variable, text in _variables(file):
+        os.environ.setdefault(variable, text)
+
+
+def _variables(file: ConfigFile) -> Iterator[tuple[str, str]]:
     for role in SECTIONS:
         section = file.texts.get(role)
         if section is None:
@@ -177,8 +192,7 @@ def _export(file: ConfigFile) -> None:
             value = section[key] if types[key] in _TEXT_SETTINGS else file.values[role][key]
             if value is None or '\0' in _text(value):
                 raise ClusterError(f'{file.path}: {role}.{key} needs a value.')
-            variable = settings.env_prefix + key.replace('-', '_').upper()
-            os.environ.setdefault(variable, _text(_anchored(key, value, types[key], file.path)))
+            yield variable_of(role, key), _text(_anchored(key, value, types[key], file.path))
 
 
 def _anchored(key: str, value: Any, annotation: Any, file: Path) -> Any:

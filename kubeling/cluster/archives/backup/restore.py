@@ -21,6 +21,7 @@ from knode.node.errors import ImageError
 from knode.node.linux.userns import UserIdMode
 from kstore.ops import backup
 from kubeling.cluster import release
+from kubeling.cluster.archives.backup import guards
 from kubeling.cluster.archives.backup.file import Part, contents, reading
 from kubeling.cluster.archives.backup.relocation import Relocation
 from kubeling.cluster.archives.backup.volumes import Volume, disowned
@@ -33,8 +34,9 @@ from kubeling.cluster.machines.roster import FILE as ROSTER_FILE
 from kubeling.cluster.machines.roster import Roster
 from kubeling.cluster.machines.sealing import Unreadable
 from kubeling.cluster.machines.settings import new_machine
+from kubeling.cluster.settings import protection
 from kubeling.cluster.settings.components import all_components
-from kubeling.cluster.settings.layout import Layout, MachineLayout
+from kubeling.cluster.settings.layout import CONFIG_FILE, Layout, MachineLayout
 from kubeling.cluster.settings.model import NODES_MAX, STORES_MAX, ClusterSettings
 from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.cluster.settings.sandbox import is_traced
@@ -71,10 +73,11 @@ async def restore(file: Path, passphrase: str, data: Path, options: RestoreOptio
         here.settings.require_own_control_plane('a restore')
     with contextlib.closing(_Unpacked(data, options, env)) as unpacked:
         with reading(file, passphrase) as (head, parts):
-            saved, keys, roster = _parse(head, data)
+            saved, keys, roster, guarding = _parse(head, data)
             if saved.has_peers:
                 require_linux('the backup of a `kctl server`')
             layout = _layout(saved, here, options, env)
+            config = guards.to_write(guarding, layout, env)
             if roster is not None:
                 unpacked.notes += await _check_namesake(layout, roster, env)
             await unpacked.take(parts, layout)
@@ -92,12 +95,11 @@ async def restore(file: Path, passphrase: str, data: Path, options: RestoreOptio
     keys.install(layout.pki, env)
     if isinstance(layout, MachineLayout):
         founding.begin_epoch(layout, env, roster)
+    if config:
+        env.disk.replace(data / CONFIG_FILE, config.encode())
+        done.notes.append(f"{data / CONFIG_FILE} has the protecting settings of the original's components.")
     layout.save(env)
-    if saved.settings.backup_schedule and not layout.settings.backup_schedule:
-        done.notes.append('The original made scheduled backups. Give this cluster its own --backup-schedule.')
-    lost = _shared_with_machine(saved)
-    if lost and not _shared_with_machine(layout):
-        done.notes.append(f'The original had {" ".join(lost)}. Give these options again if you need them.')
+    done.notes += _notes_on_settings(saved, layout, env)
     if lacking := _lacking(unpacked.images, layout, env):
         how = 'Once the cluster runs, give `kctl image load` their names or archives, or build them again.'
         done.notes += [f'The nodes lack these images: {", ".join(lacking)}.', how]
@@ -129,6 +131,23 @@ def _lacking(images: Sequence[str], layout: Layout, env: Env) -> list[str]:
             stored = []
         everywhere &= {tag for image in stored for tag in image.tags}
     return [image for image in images if image not in everywhere]
+
+
+def _notes_on_settings(saved: Layout, layout: Layout, env: Env) -> Iterator[str]:
+    """Say how the restored settings differ from the original's, and what they need."""
+    settings = layout.settings
+    if saved.settings.backup_schedule and not settings.backup_schedule:
+        yield 'The original made scheduled backups. Give this cluster its own --backup-schedule.'
+    lost = _shared_with_machine(saved)
+    if lost and not _shared_with_machine(layout):
+        yield f'The original had {" ".join(lost)}. Give these options again if you need them.'
+    if stricter := protection.as_options(protection.tightening(saved.settings, settings)):
+        yield f'These settings of the replaced cluster stay, since they protect more: {" ".join(stricter)}.'
+    if settings.disable_agent and layout.has_peers:
+        yield 'This server runs no pods, not even those of its volumes. `kctl server --enable-agent` changes that.'
+    for path in filter(None, (getattr(settings, name) for name in protection.FILES)):
+        if not env.disk.exists(Path(path)):
+            yield f'The API server does not start without {path}, which no backup holds.'
 
 
 def _shared_with_machine(layout: Layout) -> list[str]:
@@ -283,11 +302,12 @@ class _Unpacked:
                 done.notes.append(f'The earlier data of {volume} are kept in {aside}.')
 
 
-def _parse(head: Obj, data: Path) -> tuple[Layout, SharedKeys, Roster | None]:
+def _parse(head: Obj, data: Path) -> tuple[Layout, SharedKeys, Roster | None, guards.Guards]:
     try:
         layout = Layout.parse(data, head['layout'].encode())
         keys = SharedKeys({name: text.encode().decode() for name, text in head['keys'].items()})
         roster = Roster.model_validate_json(head['roster']) if layout.has_peers else None
+        guarding = guards.parse(head.get('guards', {}))
     except (ValueError, TypeError, LookupError, AttributeError) as e:
         if head.get('kind') == 'volume':
             raise Unreadable('holds one volume and no cluster; `kctl volume restore` reads it') from e
@@ -296,13 +316,20 @@ def _parse(head: Obj, data: Path) -> tuple[Layout, SharedKeys, Roster | None]:
         0 <= layout.settings.stores <= STORES_MAX and 0 <= layout.settings.nodes <= NODES_MAX
     ):
         raise Unreadable('does not describe a cluster')
-    return layout, keys, roster
+    if guards.refuse_programs(guarding) or (roster and roster.machine_programs == 'refuse'):
+        layout = layout.changed(override(machine_programs='refuse'))
+    return layout, keys, roster, guarding
 
 
 def _layout(saved: Layout, here: Layout | None, options: RestoreOptions, env: Env) -> Layout:
-    """Build the restored layout: the cluster's settings from the backup, and the name and address from this machine."""
+    """Build the restored layout: the cluster's settings from the backup, and the name and address from this machine.
+
+    Each protecting setting is as strict as in the backup, and as in the cluster that is replaced.
+    """
     own = Overrides.of(here.settings if here else ClusterSettings())
-    saved = saved.changed(own.where(lambda setting: not setting.restored))
+    saved = saved.changed(own.where(lambda setting: not setting.restored).without(*protection.STRICTER))
+    if here is not None:
+        saved = saved.changed(protection.tightening(saved.settings, here.settings))
     if options.nodes and (saved.has_peers or not saved.settings.stores):
         raise ClusterError('--nodes is for a cluster of `kctl cluster up` with the built-in store.')
     if not isinstance(saved, MachineLayout):

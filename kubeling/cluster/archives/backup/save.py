@@ -12,6 +12,7 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.env.disk import read_text
 from kstore.errors import StoreError
+from kubeling.cluster.archives.backup import guards
 from kubeling.cluster.archives.backup.file import Writer, writing
 from kubeling.cluster.archives.backup.volumes import Fleet, torn
 from kubeling.cluster.errors import ClusterError
@@ -51,7 +52,11 @@ def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool
     lost = [name for name in ('ca.crt', 'ca.key', f'{TOKEN_KEY}.key', SECRET_KEYS) if not keys.files.get(name)]
     if lost:
         raise ClusterError(f'{layout.pki / lost[0]} is missing or empty, and a backup without it cannot be restored.')
-    head = {'layout': read_text(env.disk, layout.data / 'cluster.json'), 'keys': keys.files}
+    head = {
+        'layout': read_text(env.disk, layout.data / 'cluster.json'),
+        'keys': keys.files,
+        'guards': guards.of_cluster(layout, env),
+    }
     roster = Roster.of(layout, env)
     if roster:
         head['roster'] = roster.model_dump_json()

@@ -39,10 +39,10 @@ from kubeling.cluster.lifecycle import launch, ports
 from kubeling.cluster.lifecycle.preparation import check_ports
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S, seen
-from kubeling.cluster.settings import network, stored
+from kubeling.cluster.settings import network, protection, stored
 from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import Layout
-from kubeling.cluster.settings.model import family_option
+from kubeling.cluster.settings.model import ClusterSettings, family_option
 from kubeling.cluster.settings.overrides import Overrides, override
 
 STAGE = '.unpacking'
@@ -78,7 +78,8 @@ class Origin:
             nodes = 0 if 'nodes' in given else saved.nodes
             simulated = 0 if 'simulated_nodes' in given else saved.simulated_nodes
             consent.require(self.file, [*consent.of_sizes(self.file), *consent.of_nodes(nodes, simulated)])
-            own |= override(machine_programs='refuse')
+            strict = ClusterSettings(machine_programs='refuse')
+            own |= protection.tightening(saved, strict).where(lambda setting: setting.travels)
         settings = own | given
         if settings.values.is_private and saved.is_private:
             settings = override(ip_family=family_option(index.ranges.families)) | settings
@@ -234,7 +235,8 @@ def machine_options(layout: Layout) -> list[str]:
     files = tuple(entry for entry in layout.settings.devices if '/' in entry)
     own = Overrides.of(layout.settings) | override(devices=files)
     left = own.only('published', 'mounts', 'devices', 'registry_mirrors', 'insecure_registries')
-    return [shown(option) for option in left.list_options()]
+    of_api = own.only(*(name for name in protection.FILES if own.by_name[name]))
+    return [shown(option) for option in (*left.list_options(), *protection.as_options(of_api))]
 
 
 def contents(file: SavedFile) -> str:

@@ -96,6 +96,7 @@ async def test_a_restore_keeps_the_data_that_it_replaces_and_skips_the_volumes_t
         ({'name': 'w', 'cut': 9}, {}, 'cannot be unpacked'),
         ({}, {'keys': {}}, 'does not describe a cluster'),
         ({}, {'layout': '{"data": "/"}'}, 'does not describe a cluster'),
+        ({}, {'guards': {'node': {'volume-dir': '/'}}}, 'does not describe a cluster'),
         ({}, {'format': 3}, 'has the format 3'),
     ],
 )

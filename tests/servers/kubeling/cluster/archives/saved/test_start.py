@@ -9,9 +9,10 @@ import pytest
 from kcore.env import Env
 from kcore.features.choice import RequestedChoice
 from kubeling.cluster.archives.saved import file
-from kubeling.cluster.archives.saved.start import Origin
+from kubeling.cluster.archives.saved.start import Origin, machine_options
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.reports.progress import Progress
+from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import override
 from kubeling.testing import Cluster, UsageError
 from tests.support.kubeling.cluster.archives.saved.craft import EXAMPLE, Craft
@@ -63,6 +64,18 @@ def test_options_follow_the_file_unless_they_are_given(tmp_path):
     assert found.release == RequestedChoice('1.35', ('ImageVolume=false',), ())
     found = options(EXAMPLE, tmp_path, kubernetes_version='1.36', feature_gates=(), trust=True)
     assert found.release == RequestedChoice('1.36', (), ())
+
+
+def test_only_a_trusted_file_switches_a_protection_off(tmp_path):
+    (craft := Craft()).index['settings'] |= {'stand_in_files': 'machine', 'machine_programs': 'allow'}
+    path = craft.write(tmp_path / 'x.kubeling')
+    assert options(path, tmp_path, machine_programs='allow').values.stand_in_files == 'own'
+    assert options(path, tmp_path, trust=True).values.stand_in_files == 'machine'
+
+
+def test_the_files_that_protect_the_api_are_named_to_the_copies(tmp_path):
+    layout = Layout(tmp_path).changed(override(admission_control_config_file='/levels.yaml'))
+    assert machine_options(layout) == ['--admission-control-config-file /levels.yaml']
 
 
 def test_a_private_cluster_keeps_its_ranges_unless_the_machine_has_such_a_network(tmp_path, monkeypatch):
