@@ -34,9 +34,9 @@ class EarlyCopies:
         self._directory = directory
         self._by_inode = {int(name.partition('-')[0]): name for name in os.listdir(directory)}
 
-    def fill(self, root: str) -> None:
+    def fill(self, root: str, only: trees.Only = None) -> None:
         """Copy the large files of a tree that have not changed recently."""
-        for entry in trees.walk(root):
+        for entry in trees.walk(root, only=only):
             found = entry.stat
             is_large = stat.S_ISREG(found.st_mode) and found.st_size >= LARGE_BYTES
             if is_large and found.st_ino not in self._by_inode and host.wall_ns() - found.st_ctime_ns >= SETTLED_NS:

@@ -12,8 +12,8 @@ from typing import Protocol
 from kcore import filelocks
 from kcore.env import Env, is_full
 from kcore.meta.objects import Obj
-from knode.localvolumes import trees
-from knode.localvolumes.operations import COPY_ATTEMPTS, SCRATCH
+from knode.localvolumes import roots, trees
+from knode.localvolumes.operations import COPY_ATTEMPTS, SCRATCH, Source
 from knode.localvolumes.pauser import Pauser
 from knode.localvolumes.store import Call, VolumeStore, run_operations
 
@@ -38,26 +38,32 @@ class Export:
         self._receiver = receiver
         self._env = env
         self._pause_max_s = pause_max_s
+        self._sources: dict[str, Source] = {}
 
-    async def run(self, names: Sequence[str]) -> None:
-        """Send the volumes, in any order. Raises OSError."""
-        pauser = Pauser(self._store, names, self._env, limit_s=self._pause_max_s)
+    async def run(self, names: Sequence[str], hand_made: roots.Selection | None = None) -> None:
+        """Send the volumes, in any order. The hand-made ones are sent together, as `roots.NAME`. Raises OSError."""
+        self._sources = {name: self._store.home(name) for name in names}
+        others = {}
+        if hand_made is not None:
+            self._sources[roots.NAME] = hand_made
+            others = dict.fromkeys(hand_made.mounted, roots.NAME)
+        pauser = Pauser(self._store, names, self._env, limit_s=self._pause_max_s, others=others)
         if pauser.in_use:
             async with self._scratch() as scratch:
                 await self._send_from_one_moment(pauser, scratch)
-        for name in names:
+        for name in self._sources:
             if name not in pauser.in_use:
                 await self._finish(name, await self._send_in_place(name, None))
 
     async def _send_from_one_moment(self, pauser: Pauser, scratch: str) -> None:
         """Send the mounted volumes. Begin again if one changes while it is copied, as when another pod starts."""
         names = pauser.in_use
-        homes = [self._store.home(name) for name in names]
+        sources = [self._sources[name] for name in names]
         if scratch:  # what fails here is done during the pause
-            await run_operations(*(('copy_ahead', home, scratch) for home in homes))
+            await run_operations(*(('copy_ahead', source, scratch) for source in sources))
         for attempt in range(1, COPY_ATTEMPTS + 1):
             async with pauser.paused():
-                results = await run_operations(*(('fingerprint', home) for home in homes))
+                results = await run_operations(*(('fingerprint', source) for source in sources))
                 before = {name: result.get('fingerprint') for name, result in zip(names, results, strict=True)}
                 copies = await self._copy(before, scratch) if scratch else {}
                 if any(copy['torn'] for copy in copies.values()) and attempt < COPY_ATTEMPTS and not pauser.failure:
@@ -73,17 +79,18 @@ class Export:
 
     async def _copy(self, before: dict[str, int | None], scratch: str) -> dict[str, Obj]:
         """Copy the volumes with these fingerprints, and return the results of those that could be copied."""
-        results = await run_operations(
-            *(('copy_aside', self._store.home(name), scratch, before[name]) for name in before)
-        )
+        results = await run_operations(*(('copy_aside', self._sources[name], scratch, before[name]) for name in before))
         return {name: result for name, result in zip(before, results, strict=True) if 'error' not in result}
 
     async def _send_in_place(self, name: str, before: int | None) -> Obj:
-        return await self._receiver.stream(name, ('export', self._store.home(name), before))
+        return await self._receiver.stream(name, ('export', self._sources[name], before))
 
     async def _finish(self, name: str, outcome: Obj, pause_failure: str = '') -> None:
         if outcome.get('torn'):
             outcome['why'] = pause_failure or OUTSIDER
+        source = self._sources[name]
+        if isinstance(source, roots.Selection):
+            outcome['paths'] = {folder: list(ways) for folder, ways in source.found.items()}
         await self._receiver.finish(name, outcome)
 
     @contextlib.asynccontextmanager

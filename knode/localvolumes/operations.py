@@ -13,13 +13,14 @@ import os
 import stat
 import tempfile
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from kcore import filelocks, presence
 from knode.images.layers.overlay import sync_file_system
 from knode.images.layers.tree import remove
-from knode.localvolumes import ahead, archive, noted, quota, trees
+from knode.localvolumes import ahead, archive, noted, quota, roots, trees
 from knode.node.linux import inheritance, kernel
 from knode.node.linux.userns import UserIdMode
 from knode.runtime.shim.contract import UNOWNED_XATTR
@@ -37,7 +38,9 @@ FREE_SHARE_MIN = 0.2
 With less, the node would soon remove images and evict pods."""
 PATH_CHARS_SHOWN = 300
 Status = dict[str, Any]
-_WITH_OWNERS = frozenset(('create', 'export', 'export_copy', 'unpack', 'replace', 'give_to_group'))
+Source = str | roots.Selection
+"""What an export reads: the home of a volume, or the hand-made volumes in the nodes' root directories."""
+_WITH_OWNERS = frozenset(('create', 'export', 'export_copy', 'unpack', 'unpack_roots', 'replace', 'give_to_group'))
 """The operations that need the node's kind of user ids, because a traced node has notes in place of owners."""
 
 
@@ -128,38 +131,70 @@ def _pods_paused(agent: int | None) -> Iterator[None]:
         os.write(agent, b'.')
 
 
-def fingerprint(home: str) -> Status:
-    return {'fingerprint': trees.fingerprint(f'{home}/{DATA_FOLDER}')}
+def find_in_roots(directory: str, folders: Sequence[str], paths: Sequence[str]) -> Status:
+    return roots.find(directory, folders, paths)
 
 
-def copy_ahead(home: str, scratch: str) -> Status:
+def graft(source: str, folder: str, places: Sequence[str], aside: str) -> Status:
+    """Do `roots.graft`, and write the result to the disk."""
+    status = roots.graft(source, folder, places, aside)
+    with trees.opened(folder) as fd:
+        sync_file_system(fd)
+    return status
+
+
+def _tree_of(source: Source) -> tuple[str, trees.Only]:
+    return (f'{source}/{DATA_FOLDER}', None) if isinstance(source, str) else (source.directory, source.only)
+
+
+def _reading(source: Source) -> contextlib.AbstractContextManager[object]:
+    """Keep other agents from replacing a volume of the store during the block."""
+    return filelocks.locked(source, os.O_RDONLY, shared=True) if isinstance(source, str) else contextlib.nullcontext()
+
+
+def _own_scratch(source: Source, scratch: str) -> str:
+    return f'{scratch}/{os.path.basename(source) if isinstance(source, str) else roots.NAME}'
+
+
+def fingerprint(source: Source) -> Status:
+    return {'fingerprint': trees.fingerprint(*_tree_of(source))}
+
+
+def copy_ahead(source: Source, scratch: str) -> Status:
     """Do as much of `copy_aside` as is possible while the volume's pods run."""
-    own = f'{scratch}/{os.path.basename(home)}'
-    if ahead.is_useful(scratch):
-        with filelocks.locked(home, os.O_RDONLY, shared=True), _within_free_space(home, own):
-            ahead.EarlyCopies(f'{own}/{AHEAD}').fill(f'{home}/{DATA_FOLDER}')
+    own = _own_scratch(source, scratch)
+    if ahead.is_useful(scratch) and _is_beside(source, scratch):
+        with _reading(source), _within_free_space(source, own):
+            ahead.EarlyCopies(f'{own}/{AHEAD}').fill(*_tree_of(source))
     return {}
 
 
-def copy_aside(home: str, scratch: str, before: int | None) -> Status:
+def copy_aside(source: Source, scratch: str, before: int | None) -> Status:
     """Copy a volume into a scratch directory. The copy is torn if the volume no longer has the fingerprint `before`."""
-    own = f'{scratch}/{os.path.basename(home)}'
+    own = _own_scratch(source, scratch)
     draft = f'{own}/{DRAFT}'
+    data, only = _tree_of(source)
     remove(draft)
-    with filelocks.locked(home, os.O_RDONLY, shared=True), _within_free_space(home, own):
-        trees.copy_tree(f'{home}/{DATA_FOLDER}', draft, ahead.EarlyCopies(f'{own}/{AHEAD}').copy_content)
-        return {'path': draft, 'torn': trees.fingerprint(f'{home}/{DATA_FOLDER}') != before}
+    with _reading(source), _within_free_space(source, own):
+        trees.copy_tree(data, draft, ahead.EarlyCopies(f'{own}/{AHEAD}').copy_content, only)
+        return {'path': draft, 'torn': trees.fingerprint(data, only) != before}
+
+
+def _is_beside(source: Source, directory: str) -> bool:
+    """Whether a volume is on the file system of a directory of the store."""
+    return isinstance(source, str) or os.stat(source.directory).st_dev == os.stat(directory).st_dev
 
 
 @contextlib.contextmanager
-def _within_free_space(home: str, own: str) -> Iterator[None]:
+def _within_free_space(source: Source, own: str) -> Iterator[None]:
     """Refuse a copy of a volume into the directory `own` if it would fill the disk, and remove a copy that fails."""
     os.makedirs(own, 0o700, exist_ok=True)
     inheritance.pass_nothing_on(own)
     try:
         disk = os.statvfs(own)
         room = (disk.f_bavail - disk.f_blocks * FREE_SHARE_MIN) * disk.f_frsize + trees.used_bytes(own)
-        if not trees.has_reflinks(own) and trees.used_bytes(f'{home}/{DATA_FOLDER}') >= room:
+        takes_space = not (trees.has_reflinks(own) and _is_beside(source, own))
+        if takes_space and trees.used_bytes(*_tree_of(source)) >= room:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), own)
         yield
     except OSError:
@@ -174,14 +209,14 @@ def export_copy(path: str, fd: int, *, ids: UserIdMode | None = None) -> Status:
     return {}
 
 
-def export(home: str, before: int | None, fd: int, *, ids: UserIdMode | None = None) -> Status:
+def export(source: Source, before: int | None, fd: int, *, ids: UserIdMode | None = None) -> Status:
     """Write a volume's archive. It is torn if the volume changes meanwhile, or has lost the fingerprint `before`."""
-    data = f'{home}/{DATA_FOLDER}'
-    with filelocks.locked(home, os.O_RDONLY, shared=True), os.fdopen(fd, 'wb') as out:
+    data, only = _tree_of(source)
+    with _reading(source), os.fdopen(fd, 'wb') as out:
         if before is None:
-            before = trees.fingerprint(data)
-        archive.pack(data, out, noted.Reader(data, ids).attributes_of)
-        return {'torn': trees.fingerprint(data) != before}
+            before = trees.fingerprint(data, only)
+        archive.pack(data, out, noted.Reader(data, ids).attributes_of, walk=partial(trees.walk, only=only))
+        return {'torn': trees.fingerprint(data, only) != before}
 
 
 def unpack(home: str, size: int, fd: int, *, ids: UserIdMode | None = None) -> Status:
@@ -194,6 +229,12 @@ def unpack(home: str, size: int, fd: int, *, ids: UserIdMode | None = None) -> S
         quota.limit(directory, size)
         sync_file_system(directory)
     return {'disowned': disowned}
+
+
+def unpack_roots(tree: str, fd: int, *, ids: UserIdMode | None = None) -> Status:
+    """Create a tree of `roots` from an archive."""
+    with os.fdopen(fd, 'rb') as source:
+        return {'disowned': archive.unpack(source, tree, noted.Writer(ids).set_attributes)}
 
 
 def replace(home: str, size: int, aside: str, fd: int, *, ids: UserIdMode | None = None) -> Status:

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Mapping
 
 from kcore.env import Env
 from knode.localvolumes.pause import POLL_S, PauseFailed, PodPause, users_of
@@ -12,18 +12,21 @@ from knode.localvolumes.store import VolumeStore
 class Pauser:
     """Pauses the pods of all agents of a store for one copy of some volumes, which may take several attempts."""
 
-    def __init__(self, store: VolumeStore, names: Iterable[str], env: Env, *, limit_s: float) -> None:
+    def __init__(
+        self, store: VolumeStore, names: Iterable[str], env: Env, *, limit_s: float, others: Mapping[str, str] = {}
+    ) -> None:
         """Find the running pods that have mounted these volumes.
 
-        limit_s: the longest pause; 0 never pauses. Raises OSError.
+        limit_s: the longest pause; 0 never pauses. others: paths outside the store, each with a name. Raises OSError.
         """
         self._store = store
         self._env = env
         self._limit_s = limit_s
-        mounted = {store.data(name): name for name in names}
+        mounted = {store.data(name): name for name in names} | dict(others)
         users = [user for node in store.agents() for user in users_of(node, mounted, env).values()]
         self.in_use = sorted({mounted[volume] for user in users for volume in user.volumes})
         """The names of the requested volumes that running pods have mounted."""
+        self._paths = [path for path, name in mounted.items() if name in self.in_use]
         self.failure = '' if limit_s else 'its pods are not paused, because KNODE_VOLUME_PAUSE_MAX_S is 0'
         """Why the pods run although they should be paused. After a failure they are not paused again."""
 
@@ -36,7 +39,7 @@ class Pauser:
             yield
 
     async def _begin(self, stack: contextlib.ExitStack) -> None:
-        pause = PodPause(self._store.agents(), [self._store.data(name) for name in self.in_use], self._env)
+        pause = PodPause(self._store.agents(), self._paths, self._env)
         stack.callback(pause.end)
 
         def give_up(why: str) -> None:

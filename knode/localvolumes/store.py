@@ -51,6 +51,10 @@ class VolumeStore:
         """The directories of the agents that use the store."""
         return [link.resolve() for link in self.root.glob(f'{AGENTS_FOLDER}/*') if os.access(link, os.R_OK | os.W_OK)]
 
+    def agent(self, name: str) -> Path:
+        """The directory of one of these agents. Raises OSError."""
+        return (self.root / AGENTS_FOLDER / name).resolve(strict=True)
+
     def id(self) -> str:
         """The store's id; empty if the store was never opened."""
         return os.readlink(self.root / '.id') if presence.is_symlink(self.root / '.id') else ''

@@ -10,13 +10,15 @@ import fcntl
 import os
 import stat
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 DEPTH_MAX = 256
 """The deepest tree that can be copied, measured, recycled or given to an `fsGroup`. A deeper one can be deleted."""
 FICLONE = 0x40049409
 CHUNK_BYTES = 1 << 30
+type Only = dict[str, Only] | None
+"""A part of a tree: the names to take from a directory, each with what to take of it. None stands for all."""
 
 
 class Entry(NamedTuple):
@@ -29,6 +31,8 @@ class Entry(NamedTuple):
     stat: os.stat_result
     named: str = ''
     """A path that leads to its name through its open directory."""
+    is_partial: bool = False
+    """Whether it is a directory of which the walk takes only some names."""
 
     @property
     def is_directory(self) -> bool:
@@ -51,32 +55,46 @@ class Attributes(NamedTuple):
     extended: dict[str, bytes]
 
 
-def walk(name: str, parent: int | None = None, path: str = '.') -> Iterator[Entry]:
+def only_these(paths: Iterable[str]) -> Only:
+    """The part of a tree that has these paths, each with all below it."""
+    split = [[name for name in path.split('/') if name] for path in paths]
+    if not all(split):
+        return None
+    below: dict[str, list[str]] = {}
+    for first, *rest in split:
+        below.setdefault(first, []).append('/'.join(rest))
+    return {name: only_these(rests) for name, rests in below.items()}
+
+
+def walk(name: str, parent: int | None = None, path: str = '.', *, only: Only = None) -> Iterator[Entry]:
     """All files of a tree, each directory after its content. Files that vanish meanwhile are left out."""
     if path.count('/') > DEPTH_MAX:
         raise OSError(errno.ELOOP, f'directories are nested more than {DEPTH_MAX} deep, which is the limit')
     fd = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)
     try:
-        entry = Entry(path, fd, os.fstat(fd), name if parent is None else f'/proc/self/fd/{parent}/{name}')
-        for child in os.listdir(entry.pinned) if entry.is_directory else ():
-            with contextlib.suppress(FileNotFoundError):
-                yield from walk(child, fd, f'{path}/{child}')
+        named = name if parent is None else f'/proc/self/fd/{parent}/{name}'
+        entry = Entry(path, fd, os.fstat(fd), named, only is not None)
+        if entry.is_directory:
+            for child, below in (dict.fromkeys(os.listdir(entry.pinned)) if only is None else only).items():
+                with contextlib.suppress(FileNotFoundError):
+                    yield from walk(child, fd, f'{path}/{child}', only=below)
         yield entry
     finally:
         os.close(fd)
 
 
-def used_bytes(root: str) -> int:
+def used_bytes(root: str, only: Only = None) -> int:
     """The disk usage of a tree. A file with several hard links counts once."""
-    stats = (entry.stat for entry in walk(root))
+    stats = (entry.stat for entry in walk(root, only=only))
     return sum(s.st_blocks * 512 // (1 if stat.S_ISDIR(s.st_mode) else s.st_nlink or 1) for s in stats)
 
 
-def fingerprint(root: str) -> int:
+def fingerprint(root: str, only: Only = None) -> int:
     """A value that changes when a file is written, added, renamed or removed."""
     # The hash of a text differs between processes, and that of numbers does not.
+    whole = (entry for entry in walk(root, only=only) if not entry.is_partial)
     return sum(
-        hash((zlib.crc32(os.fsencode(e.path)), e.stat.st_ino, e.stat.st_ctime_ns, e.stat.st_size)) for e in walk(root)
+        hash((zlib.crc32(os.fsencode(e.path)), e.stat.st_ino, e.stat.st_ctime_ns, e.stat.st_size)) for e in whole
     )
 
 
@@ -97,10 +115,10 @@ def copy_content(entry: Entry, new: str) -> None:
         os.ftruncate(target, size)
 
 
-def copy_tree(root: str, target: str, content: Callable[[Entry, str], None] | None = None) -> None:
+def copy_tree(root: str, target: str, content: Callable[[Entry, str], None] | None = None, only: Only = None) -> None:
     """Copy a tree with owners, modes, times, extended attributes, hard links and holes, but no sockets or devices."""
     linked: dict[int, str] = {}
-    for entry in walk(root):
+    for entry in walk(root, only=only):
         mode = entry.stat.st_mode
         new = os.path.normpath(f'{target}/{entry.path}')
         os.makedirs(new if stat.S_ISDIR(mode) else os.path.dirname(new), exist_ok=True)

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from kcore.env import Env
-from knode.localvolumes import archive
+from knode.localvolumes import archive, roots
 from knode.localvolumes.cloning import create_from_one_moment
 from knode.localvolumes.export import Export
 from knode.localvolumes.pause import RECORD
@@ -108,3 +108,25 @@ async def test_pods_that_went_on_at_the_limit_are_not_paused_for_the_next_attemp
         await until(lambda: pauser.failure)
     async with pauser.paused():
         assert not record.exists()
+
+
+async def test_a_busy_hand_made_volume_is_from_one_moment(tmp_path):
+    store = VolumeStore(tmp_path / 'store')
+    store.open('id')
+    data = tmp_path / 'node-2/root/mnt/data'
+    data.mkdir(parents=True)
+    (data.parent / 'of-a-pod').touch()
+    store.add_agent('node-1', tmp_path / 'node-1')
+    selection = roots.Selection(str(tmp_path), roots.find(str(tmp_path), ['node-2'], ['/mnt/data'])['found'])
+    script = '(while echo >>a; do echo >>b; done) & wait'
+    with subprocess.Popen(['sh', '-c', script], cwd=data, start_new_session=True) as shim:
+        try:
+            pod_directory(tmp_path / 'node-1', shim.pid, str(data))
+            until_sync((data / 'b').exists)
+            await Export(store, got := Unpacker(tmp_path), Env.real(), pause_max_s=100).run([], selection)
+        finally:
+            os.killpg(shim.pid, signal.SIGKILL)
+    assert got.outcomes == {roots.NAME: {'torn': False, 'paths': {'node-2': ['/mnt/data']}}}
+    first, second = sorted(tmp_path.glob(f'{roots.NAME}/node-2/root/mnt/*/*'))
+    assert first.stat().st_size - second.stat().st_size in (0, 1)
+    assert os.listdir(first.parent.parent) == ['data']

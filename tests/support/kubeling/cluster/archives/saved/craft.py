@@ -68,6 +68,8 @@ class Craft:
                 part = [*parts.write(fd, lambda out, content=content: out.write(content))[:3], rooms.get(kind, 1 << 20)]
                 if kind == 'volume':
                     index['volumes'][key]['part'] = part
+                elif kind == 'roots':
+                    index['roots'][int(key)]['part'] = part
                 else:
                     (index['layers'] if key else index)[key or 'registry'] = part
             index = json.loads(json.dumps(index))
