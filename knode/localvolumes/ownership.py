@@ -1,21 +1,25 @@
 """Keeps a node at the kind of user ids that its data were written with, and changes it on request.
 
 The owners of files mean something else with one id than with a range. The volume store records the kind for all nodes
-that share it, and each node records it for its own pods and its root directory. The tracing sandbox has one real id,
-also for root, and keeps the owners in notes (`noted`).
+that share it, and each node's folder for its pods and its root directory. A node also converts the folders of its
+siblings, which may hold volumes and have no agent. The tracing sandbox has one real id, also for root, and keeps the
+owners in notes (`noted`).
 
 Irreversible: all owners are changed only while no pod of the store's nodes runs. A damaged state counts as running.
 """
 
+import contextlib
 import os
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
 import structlog
 
-from kcore import presence
+from kcore import filelocks, presence
+from kcore.contracts.holders import ROOT
 from kcore.env import Env
 from knode.localvolumes.reclaiming import live_pods
+from knode.localvolumes.roots import folders_beside
 from knode.localvolumes.store import Call, VolumeStore, run_operations
 from knode.node.config import NodeConfig
 from knode.node.linux import userns
@@ -39,7 +43,7 @@ async def settle(config: NodeConfig, env: Env, *, traced: bool = False, unrecord
         return
     best = await env.disk.offload(userns.best_user_id_mode)
     if best is UserIdMode.ROOT:
-        await _settle_root(config)
+        await _settle_root(config, env)
     elif best is not None:
         await _settle_user(config, env, best, unrecorded or best)
 
@@ -52,8 +56,24 @@ async def _settle_traced(config: NodeConfig, env: Env, unrecorded: UserIdMode | 
     userns.use_tracing()
     if recorded(config.volume_store) is UserIdMode.RANGE:
         userns.keep(UserIdMode.RANGE)
-    for directory in (config.volume_store, config.data_dir.absolute()):
+    for directory in (config.volume_store, *_folders(config, env)):
         record_tracing(directory)
+
+
+def _folders(config: NodeConfig, env: Env) -> list[Path]:
+    """The node's own folder, and those of its siblings in which no pod runs."""
+    own = config.data_dir.absolute()
+    beside = (own.with_name(name) for name in folders_beside(own))
+    return [folder for folder in beside if folder == own or not live_pods([folder], env)]
+
+
+@contextlib.asynccontextmanager
+async def _converting(folder: Path, env: Env) -> AsyncIterator[list[Path]]:
+    """Yield the trees of a node's folder, and keep its siblings from converting them a second time."""
+    with contextlib.ExitStack() as stack:
+        if presence.is_dir(folder / ROOT):
+            await env.disk.offload(stack.enter_context, filelocks.locked(folder / ROOT, os.O_RDONLY))
+        yield [folder / 'pods', folder / ROOT]
 
 
 def record_tracing(directory: Path) -> None:
@@ -62,15 +82,20 @@ def record_tracing(directory: Path) -> None:
         _record(directory, UserIdMode.TRACED)
 
 
-async def _settle_root(config: NodeConfig) -> None:
+async def _settle_root(config: NodeConfig, env: Env) -> None:
     """Give real owners to the data that root has written with the tracing sandbox."""
-    node = config.data_dir.absolute()
     mark = UNOWNED_FOR_ROOT if userns.has_all_ids() else UNOWNED_XATTR
-    for directory, trees in ((config.volume_store, [config.volume_store]), (node, [node / 'pods', node / 'root'])):
+
+    async def convert(directory: Path, trees: Sequence[Path]) -> None:
         if recorded(directory) is UserIdMode.TRACED and await _change(
             *(('mark_unowned', str(tree), mark) for tree in trees)
         ):
             (directory / RECORD).unlink(missing_ok=True)
+
+    await convert(config.volume_store, [config.volume_store])
+    for folder in _folders(config, env):
+        async with _converting(folder, env) as trees:
+            await convert(folder, trees)
 
 
 async def _settle_user(config: NodeConfig, env: Env, best: UserIdMode, unrecorded: UserIdMode) -> None:
@@ -87,7 +112,9 @@ async def _settle_user(config: NodeConfig, env: Env, best: UserIdMode, unrecorde
             wanted = UserIdMode(config.user_ids)
     if not await _convert(store, [store], stored, wanted):
         wanted = stored
-    await _convert(node, [node / 'pods', node / 'root'], _with_namespaces(recorded(node) or unrecorded), wanted)
+    for folder in _folders(config, env):
+        async with _converting(folder, env) as trees:
+            await _convert(folder, trees, _with_namespaces(recorded(folder) or unrecorded), wanted)
     if (stored, wanted, best) == (
         UserIdMode.RANGE,
         UserIdMode.SINGLE,

@@ -63,3 +63,24 @@ async def test_on_request_data_of_a_range_are_converted_for_the_tracing_sandbox(
 
 def test_a_store_that_was_never_opened_has_no_id(tmp_path):
     assert not VolumeStore(tmp_path).id()
+
+
+@pytest.mark.parametrize(('best', 'before', 'after'), [(RANGE, SINGLE, RANGE), (UserIdMode.ROOT, TRACED, None)])
+async def test_the_root_of_a_sibling_without_an_agent_is_converted_once(
+    settle, env, tmp_path, monkeypatch, *, best, before, after
+):
+    async def run(*calls):
+        converted.extend(str(Path(call[1]).relative_to(tmp_path)) for call in calls)
+        return [{} for _ in calls]
+
+    converted = []
+    monkeypatch.setattr(ownership, 'run_operations', run)
+    monkeypatch.setattr(userns, 'best_user_id_mode', lambda: best)
+    for name in ('store', 'node-1', 'node-2', 'node-3'):
+        (tmp_path / name / 'root').mkdir(parents=True)
+        (tmp_path / name / ownership.RECORD).symlink_to(before)
+    for name in ('node-1', 'node-2'):
+        places = {'data_dir': tmp_path / name, 'volume_dir': tmp_path / 'store'}
+        await ownership.settle(NodeConfig(name=name, kubeconfig='/dev/null', user_ids='range', **places), env)
+    assert [tree for tree in converted if tree.endswith('root')] == ['node-1/root', 'node-2/root', 'node-3/root']
+    assert ownership.recorded(tmp_path / 'node-3') is after
