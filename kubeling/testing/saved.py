@@ -17,7 +17,7 @@ from knode.node.errors import os_text
 from knode.node.linux.userns import UserIdMode
 from kubeling.cluster.archives.saved import consent, file
 from kubeling.cluster.archives.saved.adaptation import AdaptedObjects, TargetCluster
-from kubeling.cluster.archives.saved.files import SavedFiles, ids_of_new_nodes
+from kubeling.cluster.archives.saved.files import SavedFiles, ids_of_new_nodes, unpack_roots
 from kubeling.cluster.archives.saved.index import AddressRanges
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.certificates import Authority
@@ -118,6 +118,7 @@ async def load(world: World, storage: Storage, env: Env) -> set[str]:
                 ids, sync=False
             ):
                 VolumeStore(node.volume_store).open(saved.index.store or env.new_uid()[-12:])
+            await unpack_roots(saved, node.data_dir.parent, ids, env, sync=False)
     await storage.start()
     try:
         for key, value in copy.values.items():

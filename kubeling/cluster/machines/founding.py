@@ -17,13 +17,15 @@ import orjson
 from kapi.storage.compression import compressed, expanded
 from kcore import presence
 from kcore.env import Env
-from kcore.meta.objects import get_path
+from kcore.meta.objects import Obj, get_path, name_of
 from kcore.tasks import start
 from knode.images.door.directories import remove_tree
+from knode.localvolumes.store import VolumeStore
 from kstore import server as store_server
 from kstore.client import StoreClient
 from kstore.config import StoreConfig
 from kstore.ops import backup
+from kubeling.cluster import holdings
 from kubeling.cluster.directory import intact
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.preparation import check_ports, check_storage, has_own_store
@@ -129,9 +131,8 @@ async def take_over(old: Layout, given: Overrides, env: Env) -> MachineLayout:
     env.disk.remove(snapshot)
     begin_epoch(layout, env)
     async with running_store(layout, ServerPlan(layout, env), env) as store:
-        await _merge_nodes(
-            store, {old.node_name(n) for n in range(1, old.settings.nodes + 1)} - {layout.machine}, layout.machine
-        )
+        await _record_holders(store, old)
+        await _merge_nodes(store, holdings.folders_of(old).keys() - {layout.machine}, layout.machine)
     for n in range(2, old.settings.nodes + 1):
         for file in env.disk.listdir(old.manifests(n)):
             if not file.startswith('.') and presence.is_file(old.manifests(n) / file):  # agents ignore the others
@@ -156,6 +157,24 @@ async def running_store(layout: Layout, plan: ClusterPlan, env: Env) -> AsyncIte
             task.cancel()
 
 
+async def _stored(store: StoreClient, plural: str) -> dict[bytes, Obj]:
+    found = await store.range(f'/registry/{plural}/'.encode(), f'/registry/{plural}0'.encode())
+    return {kv.key: orjson.loads(expanded(kv.value)) for kv in found.kvs}
+
+
+async def _record_holders(store: StoreClient, old: Layout) -> None:
+    """Record which folder has each hand-made volume, while its node affinity still tells. The files stay there."""
+    own = VolumeStore(old.volumes).id()
+    volumes = await _stored(store, 'persistentvolumes')
+    nodes = await _stored(store, 'nodes')
+    pods = await _stored(store, 'pods')
+    held = holdings.Holdings(own, own, holdings.folders_of(old), [old.settings], old.data)
+    recorded = held.follow([*volumes.values()], nodes.values(), pods.values())
+    for key, volume in volumes.items():
+        if name_of(volume) in recorded:
+            await store.put(key, compressed(orjson.dumps(volume)))
+
+
 async def _merge_nodes(store: StoreClient, gone: set[str], name: str) -> None:
     """Move pods and local volumes to the node that remains. The API would refuse: these fields are immutable."""
 
@@ -167,12 +186,11 @@ async def _merge_nodes(store: StoreClient, gone: set[str], name: str) -> None:
         return name if value in gone else value
 
     for plural, field in (('pods', 'nodeName'), ('persistentvolumes', 'nodeAffinity')):
-        for kv in (await store.range(f'/registry/{plural}/'.encode(), f'/registry/{plural}0'.encode())).kvs:
-            obj = orjson.loads(expanded(kv.value))
+        for key, obj in (await _stored(store, plural)).items():
             before = get_path(obj, f'spec.{field}')
             after = renamed(before)
             if after != before:
                 obj['spec'][field] = after
-                await store.put(kv.key, compressed(orjson.dumps(obj)))
+                await store.put(key, compressed(orjson.dumps(obj)))
     for node in gone:
         await store.delete(f'/registry/nodes/{node}'.encode())

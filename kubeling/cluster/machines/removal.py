@@ -8,13 +8,15 @@ and the Node by its name.
 
 import asyncio
 import contextlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from kclient.api import Client
 from kclient.errors import AlreadyExists, Conflict, NotFound, TooManyRequests
 from kclient.kubeconfig import load
 from kcore.contracts import revocation
+from kcore.contracts.holders import holder_of
+from kcore.contracts.localvolumes import store_of_node
 from kcore.contracts.machines import ROLE_LABEL, UID_LABEL
 from kcore.env import Env
 from kcore.meta.gvk import CONFIGMAPS, NODES, PERSISTENTVOLUMES, PODS
@@ -64,7 +66,7 @@ async def remove(layout: MachineLayout, name: str, env: Env, *, force: bool, tim
     urls = (roster.url(roster.servers[other]) for other in sorted(found.apis - {name}))
     access = replace(load(layout.kubeconfig, env), servers=(*layout.api_urls()[:1], *urls), origin=None)
     async with Client(access, env, user_agent='kctl') as client:
-        claims = stranded((await client.list(PERSISTENTVOLUMES)).items, name)
+        claims = stranded((await client.list(PERSISTENTVOLUMES)).items, name, found.nodes)
         if alive:
             await drain(client, name, force=force, timeout_s=timeout_s)
             say(f'✓ {name} is drained')
@@ -82,6 +84,7 @@ async def remove(layout: MachineLayout, name: str, env: Env, *, force: bool, tim
             f'! The volumes of these claims stay on {name}, so their pods cannot start: {", ".join(claims)}.\n'
             f'  To use the data, join {name} again in its own directory, with a new token.\n'
             f'  If its disk is lost, join a machine named {name}, and run `kctl volume restore CLAIM BACKUP`.\n'
+            '  A hand-made volume comes back only with the whole cluster, by `kctl restore`.\n'
             '  To give the data up, delete the claim and then its pod.'
         )
     was_server = server is not None or ROLE_LABEL in labels_of(node)  # a recovery takes it out of the roster
@@ -93,14 +96,22 @@ async def remove(layout: MachineLayout, name: str, env: Env, *, force: bool, tim
         say(f"! {name} still holds the cluster's keys. `kctl cluster rotate --authorities --forget-old` revokes them.")
 
 
-def stranded(volumes: Iterable[Obj], name: str) -> list[str]:
-    """The claims whose volumes are bound to this node alone."""
+def stranded(volumes: Iterable[Obj], name: str, nodes: Mapping[str, Obj]) -> list[str]:
+    """The claims whose volumes are bound to this one of the nodes alone, or are held by its machine."""
+    stores = {other: store_of_node(node) for other, node in nodes.items()}
+    leaving = {stores.pop(name, '')} - {*stores.values()}
     return sorted(
         f'{claim["namespace"]}/{claim["name"]}'
         for volume in volumes
         if (claim := get_path(volume, 'spec.claimRef')) and get_path(volume, 'status.phase') == 'Bound'
-        if (terms := get_path(volume, 'spec.nodeAffinity.required.nodeSelectorTerms'))
-        if all(any(_only(rule, name) for rules in term.values() for rule in rules or ()) for term in terms)
+        if _is_pinned(volume, name) or ((holder := holder_of(volume)) and holder.store in leaving)
+    )
+
+
+def _is_pinned(volume: Obj, name: str) -> bool:
+    terms = get_path(volume, 'spec.nodeAffinity.required.nodeSelectorTerms') or ()
+    return bool(terms) and all(
+        any(_only(rule, name) for rules in term.values() for rule in rules or ()) for term in terms
     )
 
 

@@ -4,6 +4,7 @@ It is a sealed stream (`kubeling.cluster.machines.sealing`) whose first chunk is
 In format 1 all other chunks are
 a snapshot of the store. In format 2 they form parts, and begin with a mark: BEGIN and a JSON object that says what the
 part is, any number of DATA, END and a JSON object with the outcome. A part whose outcome has `error` is void.
+Format 3 adds the hand-made volumes, and the protecting settings of components.
 
 Irreversible: a draft is removed only if its lock is free.
 """
@@ -27,7 +28,9 @@ from kcore.meta.objects import Obj
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import sealing
 
-FORMAT = 2
+FORMAT = 3
+VOLUME_FORMAT = 2
+"""The format of a file with one volume, which has nothing that format 3 adds."""
 BEGIN = b'B'
 DATA = b'D'
 END = b'E'
@@ -168,9 +171,9 @@ def reading(path: Path, passphrase: str) -> Iterator[tuple[Obj, Iterator[Part]]]
                 chunks = sealing.chunks(stream, f'\ufeff{passphrase}')
                 head = _object(next(chunks, b''))
             version = head.get('format', 1)
-            if version not in (1, FORMAT):
+            if version not in range(1, FORMAT + 1):
                 raise sealing.Unreadable(f'has the format {version} of release {head.get("version")}; use that one')
-            yield head, _parts(chunks) if version == FORMAT else iter([Part({'kind': 'store'}, chunks)])
+            yield head, _parts(chunks) if version > 1 else iter([Part({'kind': 'store'}, chunks)])
             for _ in chunks:
                 pass
     except sealing.Unreadable as e:

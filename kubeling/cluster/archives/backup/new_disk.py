@@ -14,9 +14,9 @@ from kclient.errors import ApiError
 from kcore.contracts.localvolumes import LOCALVOLUMES, SIMULATED_STORE, STORE_KEY, store_of_node
 from kcore.meta.gvk import NODES, PERSISTENTVOLUMES
 from kcore.meta.objects import Obj, get_path, labels_of, name_of, uid_of
-from kubeling.cluster.archives.backup.relocation import HOSTNAME
 from kubeling.cluster.archives.backup.volumes import Volume
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.holdings import HOSTNAME
 
 MERGE = {'Content-Type': 'application/merge-patch+json'}
 

@@ -10,16 +10,17 @@ from pathlib import Path
 import orjson
 
 from kapi.storage.compression import compressed, expanded
-from kcore.contracts.localvolumes import LOCALVOLUMES, STORE_KEY, claim_key
-from kcore.meta.objects import Obj, controller_of, get_path, is_pod_finished, name_of, namespace_of
+from kcore.contracts.holders import holder_of
+from kcore.contracts.localvolumes import LOCALVOLUMES, STORE_KEY, claim_key, store_of_node
+from kcore.meta.objects import Obj, controller_of, get_path, is_pod_finished, name_of
 from kstore import wire
 from kstore.engine.disk import LmdbBackend
 from kstore.engine.layers import Engine
 from kstore.model import KeyValue
 from kstore.mvcc import operations, txn
 from kstore.state.fsm import StoreFsm
+from kubeling.cluster.holdings import HOSTNAME, Holdings, claims_of
 
-HOSTNAME = 'kubernetes.io/hostname'
 Listing = Callable[[str], Iterator[tuple[bytes, Obj]]]
 """A function that yields the stored keys and objects of a resource, given as its group and plural."""
 
@@ -36,18 +37,30 @@ class Relocation:
     """Nodes that a cluster of one machine no longer has."""
     hold: Callable[[Obj, set[str]], bool] = lambda pod, nodes: False
     """Changes a pod that these other nodes may still run, so that it waits for them. Returns whether it did."""
+    holdings: Holdings | None = None
+    """Where the data of hand-made volumes are now; None leaves their records alone."""
 
     def changes(self, listed: Listing) -> Iterator[tuple[bytes, Obj | None]]:
         """The keys to change, each with its new object, or with None to delete it."""
         claims: dict[str, str] = {}
         homes: dict[str, str] = {}
-        others = {name_of(node) for _, node in listed('nodes')} - {*self.nodes, *self.gone}
-        for key, volume in listed('persistentvolumes'):
-            moved = name_of(volume) in self.volumes
+        nodes = [node for _, node in listed('nodes')]
+        others = set(map(name_of, nodes)) - {*self.nodes, *self.gone}
+        node_of_store = {store_of_node(node): name_of(node) for node in nodes}
+        volumes = dict(listed('persistentvolumes'))
+        earlier = {name_of(volume): holder.store for volume in volumes.values() if (holder := holder_of(volume))}
+        pods = (pod for _, pod in listed('pods'))
+        recorded = self.holdings.follow([*volumes.values()], nodes, pods) if self.holdings else {}
+        for key, volume in volumes.items():
+            name = name_of(volume)
+            moved = name in self.volumes or recorded.get(name, False)
             if moved:
-                claims[claim_key(volume)] = name_of(volume)
+                claims[claim_key(volume)] = name
+            if name in self.volumes:
                 volume['metadata'].setdefault('annotations', {})[STORE_KEY] = self.store
-            if self._pin(volume, moved=moved) or moved:
+            elif moved and earlier.get(name, self.store) != self.store:
+                homes[name] = node_of_store.get(earlier[name], '')
+            if self._pin(volume, moved=moved) or moved or name in recorded:
                 yield key, volume
         for key, local in listed(f'{LOCALVOLUMES.group}/{LOCALVOLUMES.plural}'):
             if name_of(local) in self.volumes:
@@ -73,9 +86,10 @@ class Relocation:
         """Change a volume's node affinity. Returns whether it did."""
         changed = False
         for term in get_path(volume, 'spec.nodeAffinity.required.nodeSelectorTerms') or ():
-            for rule in (rule for rule in term.get('matchExpressions') or () if rule['operator'] == 'In'):
+            rules = (*(term.get('matchExpressions') or ()), *(term.get('matchFields') or ()))
+            for rule in (rule for rule in rules if rule['operator'] == 'In'):
                 values = rule['values']
-                if rule['key'] == HOSTNAME:
+                if rule['key'] in {HOSTNAME, 'metadata.name'}:
                     rule['values'] = [self._here(node) if moved or node in self.gone else node for node in values]
                 elif rule['key'] == STORE_KEY and moved:
                     rule['values'] = [self.store]
@@ -107,14 +121,3 @@ class Relocation:
             await fsm.flush()
         finally:
             engine.close()
-
-
-def claims_of(pod: Obj) -> set[str]:
-    """The keys of the claims that a pod mounts. An ephemeral volume's is named as in k8s.io/component-helpers."""
-    names = (
-        f'{name_of(pod)}-{volume["name"]}'
-        if 'ephemeral' in volume
-        else get_path(volume, 'persistentVolumeClaim.claimName')
-        for volume in pod['spec'].get('volumes') or ()
-    )
-    return {f'{namespace_of(pod)}/{name}' for name in names if name}

@@ -9,12 +9,17 @@ from kclient.blocking.errors import Unreachable
 from kclient.blocking.http import Http
 from kclient.errors import ApiError
 from kclient.kubeconfig import load
+from kcore.contracts.holders import held_path
+from kcore.contracts.localvolumes import directory_of
 from kcore.env import Env
 from kcore.env.disk import read_text
+from kcore.meta.objects import Obj, name_of
+from knode.localvolumes.store import VolumeStore
 from kstore.errors import StoreError
+from kubeling.cluster import holdings
 from kubeling.cluster.archives.backup import guards
 from kubeling.cluster.archives.backup.file import Writer, writing
-from kubeling.cluster.archives.backup.volumes import Fleet, torn
+from kubeling.cluster.archives.backup.volumes import UNUSED, Fleet, Roots, torn
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines.keys import SharedKeys
 from kubeling.cluster.machines.members import store_client
@@ -55,6 +60,7 @@ def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool
     head = {
         'layout': read_text(env.disk, layout.data / 'cluster.json'),
         'keys': keys.files,
+        'store': VolumeStore(layout.volumes).id(),
         'guards': guards.of_cluster(layout, env),
     }
     roster = Roster.of(layout, env)
@@ -99,7 +105,8 @@ def _save_volumes(layout: Layout, writer: Writer, env: Env) -> Saved:
             fleet = Fleet(http)
         except (ApiError, Unreachable) as e:
             return Saved(missing=[f'No volume is in the backup, because the API did not list them: {e}'])
-        outcomes = fleet.save(list(fleet.volumes.values()), writer)
+        roots = fleet.roots()
+        outcomes = fleet.save([*fleet.volumes.values(), *roots], writer)
         for volume in fleet.volumes.values():
             outcome = outcomes[volume.name]
             if 'error' not in outcome:
@@ -110,6 +117,31 @@ def _save_volumes(layout: Layout, writer: Writer, env: Env) -> Saved:
             else:
                 saved.missing.append(f'Volume {volume} is not in the backup: {outcome["error"]}')
         saved.missing += [f'Volume {name} is not in the backup: it has no LocalVolume' for name in fleet.unlisted]
-        saved.notes += [f'The hand-made volume {one} needs a file backup of your own.' for one in fleet.hand_made]
+        _count_hand_made(fleet.hand_made, [(one, outcomes[one.name]) for one in roots], layout, saved)
+        paths = (str(path) for volume in fleet.hand_made if (path := held_path(volume)))
+        if unused := holdings.never_made(layout.settings, paths):
+            writer.begin({'kind': UNUSED, 'paths': unused})
+            writer.end({})
         saved.images = fleet.loaded_images()
     return saved
+
+
+def _count_hand_made(volumes: list[Obj], exports: list[tuple[Roots, Obj]], layout: Layout, saved: Saved) -> None:
+    """Count the hand-made volumes that the nodes have sent, and name the others."""
+    sent = set[str]()
+    failed = set[str]()
+    for roots, outcome in exports:
+        if 'error' in outcome:
+            failed.update(one.name for one in roots.volumes)
+            saved.missing += [f'Volume {one} is not in the backup: {outcome["error"]}' for one in roots.volumes]
+        else:
+            sent.update(one.name for one in roots.sent(outcome))
+            saved.missing += torn(roots, outcome)
+    for volume in (volume for volume in volumes if name_of(volume) not in failed):
+        what = f'{name_of(volume)} ({directory_of(volume) or "not a directory"})'
+        if not holdings.is_in_root(volume, layout.settings):
+            saved.notes.append(f'The hand-made volume {what} needs a file backup of your own.')
+        elif name_of(volume) in sent:
+            saved.volumes += 1
+        elif holdings.placed(volume) and holdings.is_bound(volume):
+            saved.missing.append(f'Volume {what} is not in the backup: its directory is missing')

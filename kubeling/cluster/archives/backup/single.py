@@ -12,10 +12,10 @@ from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import is_pod_finished, name_of
 from kubeling.cluster.archives.backup import new_disk
-from kubeling.cluster.archives.backup.file import contents, reading, writing
-from kubeling.cluster.archives.backup.relocation import claims_of
+from kubeling.cluster.archives.backup.file import VOLUME_FORMAT, contents, reading, writing
 from kubeling.cluster.archives.backup.volumes import Fleet, Volume, disowned, torn
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.holdings import claims_of
 
 
 def find(fleet: Fleet, name: str, namespace: str) -> Volume:
@@ -36,7 +36,7 @@ def _only(volumes: list[Volume], what: str, where: str) -> Volume:
 
 def save(fleet: Fleet, volume: Volume, file: Path, passphrase: str, env: Env) -> None:
     """Write one volume to an encrypted file. Raises OSError; ClusterError, also after it has written a torn copy."""
-    with writing(file, {'kind': 'volume'}, passphrase, env) as writer:
+    with writing(file, {'format': VOLUME_FORMAT, 'kind': 'volume'}, passphrase, env) as writer:
         outcome = fleet.save([volume], writer)[volume.name]
         if 'error' in outcome:
             raise ClusterError(f'{volume} was not saved: {outcome["error"]}.')

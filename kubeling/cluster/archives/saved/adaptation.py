@@ -32,6 +32,7 @@ from kubeling.cluster.archives.saved.file import SavedFile, refusing
 from kubeling.cluster.archives.saved.index import AddressRanges
 from kubeling.cluster.archives.saved.parts import Damaged
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.holdings import Holdings
 from kubeling.cluster.pki.certificates import Authority
 
 RESERVED = 10
@@ -98,6 +99,8 @@ class AdaptedObjects:
                         self._keys.setdefault(plural, []).append(key)
                         self._put(key, obj)
                         yield from inspector.reasons(plural, obj) if inspector else ()
+        if inspector and inspector.has_processes and self._file.index.roots:
+            yield 'it has files for the root directories of the nodes'
 
     def _put(self, key: str, obj: Obj | None) -> None:
         if obj is None:
@@ -171,7 +174,9 @@ class AdaptedObjects:
                 self._put(key.decode(), pod)
         volumes = {name_of(one) for _, one in self._listed('persistentvolumes') if store and store_of(one) == store}
         volumes |= {name_of(one) for _, one in self._listed(_VOLUMES) if one['spec']['store'] == store}
-        relocation = Relocation(volumes, place.store, place.nodes or ['node-1'], self._gone)
+        index = self._file.index
+        held = Holdings(place.store, store, settings=[index.settings], has_looked=lambda *_: index.roots is not None)
+        relocation = Relocation(volumes, place.store, place.nodes or ['node-1'], self._gone, holdings=held)
         for key, changed in [*relocation.changes(self._listed)]:
             self._put(key.decode(), changed)
 

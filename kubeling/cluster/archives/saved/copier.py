@@ -10,6 +10,7 @@ import stat
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any, Literal
 
@@ -53,8 +54,10 @@ class Job:
     checksum: int | None = None
     """The checksum that a layer must have to be packed."""
     part: parts.Part | None = None
-    size: int = 0
-    """The capacity of a volume that is unpacked."""
+    size: int | None = 0
+    """The capacity of a volume that is unpacked; None for hand-made ones, which have no quota."""
+    only: trees.Only = None
+    """What to pack of a tree with volumes."""
 
 
 class TreeCopier:
@@ -70,12 +73,14 @@ class TreeCopier:
 
     def pack(self, jobs: Sequence[Job]) -> dict[str, Any]:
         """Append the trees to the file. `changed` names each tree that was written to while any was packed."""
-        before = [trees.fingerprint(str(job.tree)) for job in jobs]
-        packed = [self._pack(str(job.tree), job.kind, job.checksum) for job in jobs]
-        changed = [job.what for job, was in zip(jobs, before, strict=True) if trees.fingerprint(str(job.tree)) != was]
+        before = [trees.fingerprint(str(job.tree), job.only) for job in jobs]
+        packed = [self._pack(str(job.tree), job.kind, job.checksum, job.only) for job in jobs]
+        after = [trees.fingerprint(str(job.tree), job.only) for job in jobs]
+        changed = [job.what for job, old, new in zip(jobs, before, after, strict=True) if old != new]
         return {'parts': packed, 'changed': changed}
 
-    def _pack(self, tree: str, kind: str, expected: int | None) -> parts.Part:
+    def _pack(self, tree: str, kind: str, expected: int | None, only: trees.Only) -> parts.Part:
+        walk = partial(trees.walk, only=only)
         if expected is not None:
             os.chdir(os.path.dirname(tree))
             if checksum(os.path.basename(tree)) != expected:
@@ -83,7 +88,7 @@ class TreeCopier:
         if kind == 'layer' and self._is_traced:
             return self._pack_plain_layer(tree)
         if kind == 'volume' and self._is_traced:
-            return self._pack_noted_volume(tree)
+            return self._pack_noted_volume(tree, only)
         read = noted.Reader(tree, self._ids).attributes_of if kind == 'volume' else trees.attributes_of
 
         def attributes_of(entry: trees.Entry) -> trees.Attributes:
@@ -94,9 +99,11 @@ class TreeCopier:
             unowned = kind == 'volume' and entry.is_directory and (self._one_id or self._unowned in found.extended)
             return found._replace(extended=_kept(found, kind) | ({UNOWNED_XATTR: b''} if unowned else {}))
 
-        return parts.write(self._fd, lambda out: archive.pack(tree, out, attributes_of, whiteouts=kind == 'layer'))
+        return parts.write(
+            self._fd, lambda out: archive.pack(tree, out, attributes_of, whiteouts=kind == 'layer', walk=walk)
+        )
 
-    def _pack_noted_volume(self, tree: str) -> parts.Part:
+    def _pack_noted_volume(self, tree: str, only: trees.Only) -> parts.Part:
         reader = noted.Reader(tree, self._ids)
 
         def attributes_of(entry: trees.Entry) -> trees.Attributes:
@@ -107,7 +114,9 @@ class TreeCopier:
                 found = found._replace(uid=uid, gid=gid)
             return found._replace(extended=_kept(found, 'volume') | unowned)
 
-        return parts.write(self._fd, lambda out: archive.pack(tree, out, attributes_of))
+        return parts.write(
+            self._fd, lambda out: archive.pack(tree, out, attributes_of, walk=partial(trees.walk, only=only))
+        )
 
     def _pack_plain_layer(self, tree: str) -> parts.Part:
         reader = PlainReader(tree)
@@ -125,7 +134,7 @@ class TreeCopier:
         for job in jobs:
             assert job.part is not None
             with trees.opened(str(job.tree.parent)) as home:
-                if job.kind == 'volume':
+                if job.kind == 'volume' and job.size is not None:
                     quota.start_project(home)
                 try:
                     self._unpack(str(job.tree), job.kind, job.part)
@@ -134,7 +143,7 @@ class TreeCopier:
                         raise OSError(e.errno, e.strerror, str(job.tree)) from e
                     why = e.__cause__ if e.errno == errno.EBADMSG else f'{e.filename}: {e.strerror}'
                     raise parts.Damaged(f'{job.what}: {why}') from e
-                if job.kind == 'volume':
+                if job.kind == 'volume' and job.size is not None:
                     quota.limit(home, job.size)
 
     def _unpack(self, tree: str, kind: str, part: parts.Part) -> None:

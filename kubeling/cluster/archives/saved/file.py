@@ -1,12 +1,12 @@
 """The file of a saved cluster.
 
     kubeling saved cluster 1\\n     its version
-    part …                          the objects, each volume, each layer, the registry
+    part …                          the objects, each volume, the hand-made volumes, each layer, the registry
     part                            the `Index` in JSON
     trailer                         where the index is
 
 The index comes last, so that a file is written in one pass and a truncated one is known at once. Parts can be read
-in parallel, or left out.
+in parallel, or left out. Only a file with hand-made volumes has the version 2.
 """
 
 import contextlib
@@ -31,8 +31,8 @@ from kubeling.cluster.archives.saved.parts import Damaged, Part
 from kubeling.cluster.errors import ClusterError
 
 MAGIC = b'kubeling saved cluster '
-VERSION = 1
-HEAD = b'%b%d\n' % (MAGIC, VERSION)
+VERSION = 2
+HEAD = MAGIC + b'1\n'
 TRAILER = struct.Struct('>QQIQ4s')
 END = b'end\n'
 INDEX_BYTES_MAX = 16 << 20
@@ -50,9 +50,12 @@ def begin(fd: int) -> None:
 def finish(fd: int, index: Mapping[str, object]) -> None:
     """Write the fields of the `Index`, and the trailer, after the parts. Raises ClusterError, OSError."""
     try:
-        text = Index.model_validate(index).model_dump_json().encode()
+        checked = Index.model_validate(index)
     except ValidationError as e:
         raise ClusterError(f'the cluster does not fit into a file: {_problem(e)}.') from None
+    if checked.roots:
+        os.pwrite(fd, b'%d' % VERSION, len(MAGIC))
+    text = checked.model_dump_json().encode()
     os.write(fd, TRAILER.pack(*parts.write(fd, lambda out: out.write(text)), END))
 
 
@@ -77,7 +80,7 @@ class SavedFile:
         if not found:
             backup = '; it is a backup, which `kctl restore` reads' if head.startswith(b'kubeling-sealed') else ''
             raise ClusterError(f'{path} is no file of `kctl cluster save`{backup}.')
-        if int(found[1]) != VERSION:
+        if not 1 <= int(found[1]) <= VERSION:
             raise ClusterError(f'{path} has the format {int(found[1])}, which needs a newer Kubeling.')
         with refusing(path):
             index = _index(fd)

@@ -10,6 +10,7 @@ from typing import cast
 from kcore.contracts.registry import FOLDER as REGISTRY
 from kcore.env import Env
 from kcore.statefile import write_state
+from knode.images.door.directories import remove_tree
 from knode.images.door.layers import FILES
 from knode.images.door.stored import METADATA, Layer, Records, StoredImage, add_former_port, name_of
 from knode.images.reference import parse_reference
@@ -17,8 +18,10 @@ from knode.images.registry.manifests import ImageConfig
 from knode.localvolumes.operations import DATA_FOLDER
 from knode.node.errors import NodeError
 from knode.node.linux import userns
+from knode.node.linux.inheritance import pass_nothing_on
 from knode.node.linux.userns import UserIdMode
 from knode.runtime.choice import SandboxKind, SandboxSetting, choose_sandbox
+from kubeling.cluster.archives.backup.hand_made import UnpackedRoots
 from kubeling.cluster.archives.saved import consent, trees
 from kubeling.cluster.archives.saved.copier import Job
 from kubeling.cluster.archives.saved.file import SavedFile, refusing
@@ -107,6 +110,30 @@ class SavedFiles:
                 records.put(stored, [], '')
                 for reference in references:
                     records.remember(reference)
+
+
+async def unpack_roots(file: SavedFile, data: Path, ids: UserIdMode | None, env: Env, *, sync: bool) -> None:
+    """Put the hand-made volumes into the nodes' folders in a new cluster's directory. Raises ClusterError, OSError."""
+    stage = data / '.unpacking-roots'
+    saved = file.index.roots or ()
+    jobs = [
+        Job('the hand-made volumes', 'volume', stage / str(number), part=roots.part, size=None)
+        for number, roots in enumerate(saved)
+    ]
+    if not jobs:
+        return
+    remove_tree(stage)
+    try:
+        env.disk.mkdir(stage)
+        pass_nothing_on(stage)
+        consent.require_room(file, (stage, _room(jobs)))
+        with trees.unpacking(file, jobs, ids, [stage] if sync else []):
+            pass
+        for job, roots in zip(jobs, saved, strict=True):
+            tree = UnpackedRoots.of(job.tree, roots.paths)
+            await tree.put_in_place(data, {folder: folder for folder in tree.found}, ids, env)
+    finally:
+        remove_tree(stage)
 
 
 def _room(jobs: Sequence[Job]) -> int:

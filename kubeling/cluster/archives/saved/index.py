@@ -80,6 +80,13 @@ class Volume(BaseModel):
     """The capacity in bytes."""
 
 
+class Roots(BaseModel):
+    """A tree of `knode.localvolumes.roots`, with the hand-made volumes of one machine."""
+
+    part: Part
+    paths: list[Annotated[str, Field(pattern=r'^/[^\x00]*$', max_length=4096)]]
+
+
 class Config(BaseModel):
     """The fields of `knode.images.registry.manifests.ImageConfig`."""
 
@@ -127,6 +134,8 @@ class Index(BaseModel):
     serving: list[Line]
     """The keys of the Services that had a ready endpoint."""
     volumes: dict[Annotated[str, Field(pattern=f'^{NAME}$')], Volume]
+    roots: list[Roots] | None = None
+    """None in a file of a release that saved no hand-made volumes."""
     layers: dict[Digest, Part]
     """The unpacked layers, by their chain ids."""
     images: list[Image]
@@ -148,6 +157,7 @@ class Index(BaseModel):
         """Each part, with its name for messages."""
         yield 'the objects', self.objects
         yield from ((f'volume {name}', volume.part) for name, volume in self.volumes.items())
+        yield from ((f'roots {number}', roots.part) for number, roots in enumerate(self.roots or ()))
         yield from ((f'layer {chain}', part) for chain, part in self.layers.items())
         if self.registry:
             yield 'the registry', self.registry

@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -22,6 +22,7 @@ from kclient.errors import ApiError
 from kclient.kubeconfig import load
 from kcore import __version__, presence
 from kcore.contracts.federation import NAMESPACE as HUB
+from kcore.contracts.holders import held_path
 from kcore.contracts.localvolumes import LOCALVOLUMES, directory_of, store_of
 from kcore.contracts.registry import FOLDER
 from kcore.env import Env
@@ -32,14 +33,16 @@ from kcore.statefile import read_state
 from knode.images.door.directories import remove_tree
 from knode.images.door.stored import METADATA, RECORDS, LayerStore, Records
 from knode.localvolumes import ownership
+from knode.localvolumes.roots import Selection
 from knode.localvolumes.store import VolumeStore
 from knode.localvolumes.trees import copy_tree
 from knode.node.linux import userns
 from knode.node.linux.userns import UserIdMode
 from knode.node.machine import architecture
-from kubeling.cluster import external_store
+from kubeling.cluster import external_store, holdings
 from kubeling.cluster.archives.backup.file import new_file
-from kubeling.cluster.archives.backup.volumes import Fleet, has_data
+from kubeling.cluster.archives.backup.hand_made import UnpackedRoots
+from kubeling.cluster.archives.backup.volumes import Fleet, Roots, has_data
 from kubeling.cluster.archives.saved import elsewhere, file, hosted, objects, parts, pause, trees
 from kubeling.cluster.archives.saved.copier import Job
 from kubeling.cluster.archives.saved.file import SavedFile
@@ -114,6 +117,18 @@ def _require_replaceable(path: Path) -> None:
 
 
 @dataclass
+class _Sources:
+    """Where the data of a cluster's volumes are read."""
+
+    scratch: VolumeStore
+    """The copies from other machines."""
+    own_roots: Selection
+    remote: set[str] = field(default_factory=set)
+    """The provisioned volumes of other machines."""
+    other_roots: list[Selection] = field(default_factory=list)
+
+
+@dataclass
 class _Saving:
     """One attempt to write a cluster to the open file `fd`."""
 
@@ -123,6 +138,8 @@ class _Saving:
     notes: list[str] = field(default_factory=list)
     _volumes: dict[str, int] = field(default_factory=dict)
     """The capacity of each volume that has data."""
+    _lacking: set[str] = field(default_factory=set)
+    """The hand-made volumes that have data, and not in the file."""
 
     @property
     def _store(self) -> VolumeStore:
@@ -135,10 +152,11 @@ class _Saving:
         file.begin(self.fd)
         revision, choice, stored = asyncio.run(self._read_store())
         is_running = bool(supervisors.of(layout, env))
-        remote = elsewhere.move_to_store(stored, self._store.id()) if is_running and self._store.id() else set()
         settings = self._settings(stored)
-        part = parts.write(self.fd, partial(objects.write, self._kept(stored)))
-        volumes = self._write_volumes(remote, ids)
+        with self._scratch() as folder:
+            fetched = self._fetch(stored, VolumeStore(folder), ids, is_running=is_running)
+            part = parts.write(self.fd, partial(objects.write, self._kept(stored)))
+            volumes = self._write_volumes(fetched, ids)
         images = asyncio.run(self._write_images(ids))
         if layout.has_peers:
             self._share_images(images['images'], settings, is_running=is_running)
@@ -155,7 +173,7 @@ class _Saving:
             'authority': self._authority(),
             'store': self._store.id(),
             'objects': part,
-            'volumes': volumes,
+            **volumes,
             **images,
             'registry_port': layout.address('registry', 1)[1],
             'serving': sorted({*map(served_by, slices)} - {''}),
@@ -283,28 +301,77 @@ class _Saving:
                 )
             self._volumes[name_of(obj)] = obj['spec']['size']
         elif plural == 'persistentvolumes' and not store_of(obj):
-            where = directory_of(obj) or 'not a directory'
-            self.notes.append(f'The data of the hand-made volume {name_of(obj)} ({where}) are not in the file.')
+            if name_of(obj) in self._lacking or not holdings.is_in_root(obj, self.layout.settings):
+                where = directory_of(obj) or 'not a directory'
+                self.notes.append(f'The data of the hand-made volume {name_of(obj)} ({where}) are not in the file.')
         elif plural == 'namespaces' and name_of(obj) == HUB:
             raise ClusterError('this cluster is the hub of a federation, and each copy would control its members.')
 
-    def _write_volumes(self, remote: set[str], ids: UserIdMode | None) -> dict[str, Any]:
-        """Write the volumes. remote: those that other machines have. Those of one machine are from one moment."""
-        here = [name for name in self._volumes if name not in remote]
-        nodes = [self.layout.data / one.name for one in all_components(self.layout) if one.role == 'node']
-        paths = [self._store.data(name) for name in here]
-        written = pause.while_paused(nodes, paths, partial(self._pack, self._store, here, ids), self.env)
-        fetched = [name for name in self._volumes if name in remote]
-        if fetched:
-            with self._scratch() as folder, self._fleet() as fleet:
-                self.notes += elsewhere.fetch(fleet, fetched, VolumeStore(folder), ids)
-                written |= self._pack(VolumeStore(folder), fetched, ids)
-        return written
+    def _fetch(
+        self, stored: elsewhere.Stored, scratch: VolumeStore, ids: UserIdMode | None, *, is_running: bool
+    ) -> _Sources:
+        """Find all volumes, copy those of other machines to `scratch`, and rewrite the objects for one machine."""
+        layout = self.layout
+        store = self._store.id()
+        hand_made = elsewhere.hand_made(stored)
+        paths = {str(path) for volume in hand_made if (path := held_path(volume))}
+        in_roots = {str(held_path(volume)) for volume in hand_made if holdings.is_in_root(volume, layout.settings)}
+        sources = _Sources(scratch, holdings.search(layout.data, sorted(in_roots)))
+        searched = {(store, path) for path in (*in_roots, *holdings.never_made(layout.settings, paths))}
+        held = holdings.Holdings(
+            store, store, holdings.folders_of(layout), [layout.settings], has_looked=lambda *place: place in searched
+        )
+        held.add(store, sources.own_roots.found, {folder: folder for folder in sources.own_roots.found})
+        if is_running and store:
+            sources.remote = elsewhere.remote_volumes(stored, store)
+            if sources.remote or (in_roots and elsewhere.has_other_stores(stored, store)):
+                with self._fleet() as fleet:
+                    others = [roots for roots in fleet.roots() if roots.store != store]
+                    self.notes += elsewhere.fetch(fleet, sorted(sources.remote), others, scratch, ids)
+                searched.update((roots.store, path) for roots in others for path in roots.paths)
+                sources.other_roots = self._renamed(others, scratch, held)
+        elsewhere.record_holders(stored, held)
+        if is_running and store:
+            elsewhere.move_to_store(stored, store)
+        self._lacking = held.lacking
+        return sources
 
-    def _pack(self, store: VolumeStore, names: list[str], ids: UserIdMode | None) -> dict[str, Any]:
+    def _renamed(self, fetched: Sequence[Roots], scratch: VolumeStore, held: holdings.Holdings) -> list[Selection]:
+        """Give the folders of other machines names that no folder of this one has."""
+        spare = holdings.spare_folders(self.layout.data)
+        selections = []
+        for roots in fetched:
+            tree = Path(scratch.home(roots.name))
+            found = UnpackedRoots.of(tree, roots.paths).found
+            folders = {folder: next(spare) for folder in found}
+            renamed = tree.with_name(f'{tree.name}.renamed')
+            self.env.disk.mkdir(renamed)
+            for old, new in folders.items():
+                self.env.disk.rename(tree / old, renamed / new)
+            held.add(roots.store, found, folders)
+            selections.append(Selection(str(renamed), {folders[old]: ways for old, ways in found.items()}))
+        return selections
+
+    def _write_volumes(self, sources: _Sources, ids: UserIdMode | None) -> dict[str, Any]:
+        """Write the volumes, and return their fields of the index. Those of one machine are from one moment."""
+        here = [name for name in self._volumes if name not in sources.remote]
+        nodes = [self.layout.data / one.name for one in all_components(self.layout) if one.role == 'node']
+        paths = [*map(self._store.data, here), *sources.own_roots.mounted]
+        pack = partial(self._pack, self._store, here, [sources.own_roots], ids)
+        volumes, roots = pause.while_paused(nodes, paths, pack, self.env)
+        fetched = [name for name in self._volumes if name in sources.remote]
+        more_volumes, more_roots = self._pack(sources.scratch, fetched, sources.other_roots, ids)
+        return {'volumes': volumes | more_volumes, 'roots': roots + more_roots}
+
+    def _pack(
+        self, store: VolumeStore, names: list[str], selections: list[Selection], ids: UserIdMode | None
+    ) -> tuple[dict[str, Obj], list[Obj]]:
+        selections = [one for one in selections if one.found]
         jobs = [Job(f'volume {name}', 'volume', Path(store.data(name))) for name in names]
-        packed = zip(names, trees.pack(self.fd, jobs, ids), strict=True)
-        return {name: {'part': part, 'size': self._volumes[name]} for name, part in packed}
+        jobs += [Job('a hand-made volume', 'volume', Path(one.directory), only=one.only) for one in selections]
+        packed = iter(trees.pack(self.fd, jobs, ids))
+        volumes = {name: {'part': next(packed), 'size': self._volumes[name]} for name in names}
+        return volumes, [{'part': next(packed), 'paths': one.paths} for one in selections]
 
     async def _write_images(self, ids: UserIdMode | None) -> dict[str, Any]:
         """Write the layers and the registry. No node records an image or removes a layer meanwhile."""

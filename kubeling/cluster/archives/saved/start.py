@@ -18,6 +18,7 @@ from kclient.api import Client
 from kclient.kubeconfig import load
 from kcore import gitignore, imports, presence
 from kcore.bad_setting import BadSetting
+from kcore.contracts.holders import roots_in
 from kcore.counts import counted
 from kcore.env import Env
 from kcore.ip import join_ranges
@@ -31,7 +32,7 @@ from knode.node.machine import architecture
 from kubeling.cluster import release
 from kubeling.cluster.archives.saved import consent
 from kubeling.cluster.archives.saved.file import SavedFile, shown
-from kubeling.cluster.archives.saved.files import SavedFiles, ids_of_new_nodes, names_of_nodes
+from kubeling.cluster.archives.saved.files import SavedFiles, ids_of_new_nodes, names_of_nodes, unpack_roots
 from kubeling.cluster.directory import claims
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.forks import in_a_fork
@@ -133,7 +134,7 @@ class Origin:
         members = [layout.store_data(n) for n in range(1, layout.settings.stores + 1)]
         moves = {stage / path.name: path for path in (layout.data / 'images', *members)}
         moves |= {store.root / STAGE / name: store.root / name for name in file.index.volumes}
-        for path in moves.values():
+        for path in (*moves.values(), *(roots_in(layout.data).values() if file.index.roots else ())):
             if env.disk.listdir(path):
                 raise ClusterError(f'{path} is in the way of the new cluster; move it, or name another directory.')
         file.verify()
@@ -154,6 +155,7 @@ class Origin:
                 _ids(layout), sync=self.durable
             ):
                 ready = in_a_fork(fill)
+            asyncio.run(unpack_roots(file, layout.data, _ids(layout), env, sync=self.durable))
             if store_id:
                 store.open(store_id)
             for unpacked, path in moves.items():
@@ -240,7 +242,9 @@ def machine_options(layout: Layout) -> list[str]:
 
 
 def contents(file: SavedFile) -> str:
-    counts = {'volume': len(file.index.volumes), 'image': len({image.id for image in file.index.images})}
+    index = file.index
+    volumes = len(index.volumes) + sum(len(roots.paths) for roots in index.roots or ())
+    counts = {'volume': volumes, 'image': len({image.id for image in index.images})}
     return 'the objects, ' + ' and '.join(counted(count, noun) for noun, count in counts.items())
 
 

@@ -7,6 +7,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from kcore.contracts.holders import HOLDER
+from kcore.contracts.localvolumes import STORE_KEY
 from kcore.env import Env
 from kcore.network.tls import Identity
 from kubeling.cluster.errors import ClusterError
@@ -134,13 +136,18 @@ def test_the_machines_table_shows_node_pressure_and_a_wrong_clock():
 
 
 def test_a_removal_lists_the_claims_that_only_this_machine_can_serve():
-    def volume(claim, *nodes):
+    def volume(claim, *nodes, holder=''):
         terms = [{'matchExpressions': [{'key': 'kubernetes.io/hostname', 'operator': 'In', 'values': list(nodes)}]}]
         affinity = {'nodeAffinity': {'required': {'nodeSelectorTerms': terms}}} if nodes else {}
-        return {'spec': {'claimRef': {'namespace': 'a', 'name': claim}, **affinity}, 'status': {'phase': 'Bound'}}
+        spec = {'claimRef': {'namespace': 'a', 'name': claim}, **affinity}
+        annotations = {HOLDER: holder} if holder else {}
+        return {'metadata': {'annotations': annotations}, 'spec': spec, 'status': {'phase': 'Bound'}}
 
     volumes = [volume('here', 'km3'), volume('there', 'km2'), volume('both', 'km2', 'km3'), volume('anywhere')]
-    assert removal.stranded(volumes, 'km3') == ['a/here']
+    volumes += [volume('held', holder='third/node-1'), volume('held-there', holder='second/node-1')]
+    nodes = {name: {'metadata': {'labels': {STORE_KEY: name}}} for name in ('second', 'third')}
+    assert removal.stranded(volumes, 'km3', {'km2': nodes['second'], 'km3': nodes['third']}) == ['a/held', 'a/here']
+    assert removal.stranded(volumes, 'km3', {'km2': nodes['third'], 'km3': nodes['third']}) == ['a/here']
 
 
 def test_a_server_is_not_removed_if_the_rest_could_not_commit():

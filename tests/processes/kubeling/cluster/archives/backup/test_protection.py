@@ -73,7 +73,7 @@ async def test_the_protecting_settings_of_components_reach_a_new_directory(harde
 
 async def test_the_users_file_is_never_changed_and_must_have_those_settings(hardened_backup, layout, env):
     file = layout.data / 'kubeling.yaml'
-    with pytest.raises(ClusterError, match='restore again:\nnode:\n  pod-pids-limit: "100"$'):
+    with pytest.raises(ClusterError, match=r'restore again:\nnode:\n  pod-pids-limit: "100"$'):
         await restore(hardened_backup, 'secret', layout.data, RestoreOptions(), env)
     file.write_text(text := file.read_text().replace('pods: 7', 'pod-pids-limit: 200'))
     await restore(hardened_backup, 'secret', layout.data, RestoreOptions(), env)

@@ -24,10 +24,11 @@ from kstore.mvcc import operations, txn
 from kstore.state.fsm import StoreFsm
 from kubeling.cluster import release
 from kubeling.cluster.archives.backup.file import contents, writing
-from kubeling.cluster.archives.backup.relocation import HOSTNAME, Relocation
+from kubeling.cluster.archives.backup.relocation import Relocation
 from kubeling.cluster.archives.backup.restore import RestoreOptions, restore
 from kubeling.cluster.archives.backup.save import save
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.holdings import HOSTNAME
 from kubeling.cluster.lifecycle import ports
 from kubeling.cluster.machines import founding, settings
 from kubeling.cluster.machines.keys import SharedKeys
@@ -97,7 +98,7 @@ async def test_a_restore_keeps_the_data_that_it_replaces_and_skips_the_volumes_t
         ({}, {'keys': {}}, 'does not describe a cluster'),
         ({}, {'layout': '{"data": "/"}'}, 'does not describe a cluster'),
         ({}, {'guards': {'node': {'volume-dir': '/'}}}, 'does not describe a cluster'),
-        ({}, {'format': 3}, 'has the format 3'),
+        ({}, {'format': 4}, 'has the format 4'),
     ],
 )
 async def test_a_hostile_backup_changes_nothing(layout, env, value, tmp_path, *, volume, head, why):

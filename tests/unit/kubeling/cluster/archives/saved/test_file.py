@@ -44,7 +44,7 @@ def test_every_cut_and_every_flipped_bit_is_refused(tmp_path):
     ('content', 'words'),
     [
         (b'kubeling-sealed-1\n', 'it is a backup, which `kctl restore` reads'),
-        (b'kubeling saved cluster 2\n', 'has the format 2, which needs a newer Kubeling'),
+        (b'kubeling saved cluster 3\n', 'has the format 3, which needs a newer Kubeling'),
         (b'apiVersion: v1\n', 'is no file of `kctl cluster save`.'),
         (None, 'is not a regular file'),
     ],
