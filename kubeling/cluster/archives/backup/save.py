@@ -57,12 +57,16 @@ def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool
     lost = [name for name in ('ca.crt', 'ca.key', f'{TOKEN_KEY}.key', SECRET_KEYS) if not keys.files.get(name)]
     if lost:
         raise ClusterError(f'{layout.pki / lost[0]} is missing or empty, and a backup without it cannot be restored.')
-    head = {
+    head: Obj = {
         'layout': read_text(env.disk, layout.data / 'cluster.json'),
         'keys': keys.files,
         'store': VolumeStore(layout.volumes).id(),
-        'guards': guards.of_cluster(layout, env),
     }
+    unread = []
+    try:
+        head['guards'] = guards.of_cluster(layout, env)
+    except (ClusterError, OSError) as e:  # the data are worth a backup all the same
+        unread.append(f'The protecting settings of the components are not in the backup: {e}')
     roster = Roster.of(layout, env)
     if roster:
         head['roster'] = roster.model_dump_json()
@@ -72,6 +76,7 @@ def save(layout: Layout, file: Path, passphrase: str, env: Env, *, volumes: bool
         if SharedKeys.read(layout.pki, env) != keys:
             raise ClusterError('the keys were rotated during the backup; repeat it.')
         saved = _save_volumes(layout, writer, env) if volumes else Saved()
+        saved.missing += unread
         for sentence in (*saved.missing, *saved.notes):
             writer.begin({'kind': 'note', 'text': sentence[:NOTE_CHARS_MAX]})
             writer.end({})

@@ -114,7 +114,7 @@ class SavedFiles:
 
 async def unpack_roots(file: SavedFile, data: Path, ids: UserIdMode | None, env: Env, *, sync: bool) -> None:
     """Put the hand-made volumes into the nodes' folders in a new cluster's directory. Raises ClusterError, OSError."""
-    stage = data / '.unpacking-roots'
+    stage = data / 'run' / '.unpacking-roots'
     saved = file.index.roots or ()
     jobs = [
         Job('the hand-made volumes', 'volume', stage / str(number), part=roots.part, size=None)

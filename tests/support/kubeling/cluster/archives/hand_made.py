@@ -24,7 +24,12 @@ from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
 
 ENV = Env.real()
-PLURALS = {'Node': 'nodes', 'PersistentVolume': 'persistentvolumes', 'Pod': 'pods/default'}
+PLURALS = {
+    'Node': 'nodes',
+    'PersistentVolume': 'persistentvolumes',
+    'Pod': 'pods/default',
+    'LocalVolume': 'storage.kubeling.dev/localvolumes',
+}
 
 
 def _object(kind, name, **metadata):
@@ -44,6 +49,10 @@ def volume(name, path, holder='', *, on='', phase='Bound'):
         spec['nodeAffinity'] = {'required': {'nodeSelectorTerms': [{'matchExpressions': [rule]}]}}
     annotations = {HOLDER: holder} if holder else {}
     return _object('PersistentVolume', name, annotations=annotations) | {'spec': spec, 'status': {'phase': phase}}
+
+
+def provisioned(name, node_name, store):
+    return _object('LocalVolume', name) | {'spec': {'store': store, 'nodeName': node_name, 'size': 1 << 20}}
 
 
 def pod(claim, node_name):
@@ -101,7 +110,7 @@ class Api:
         self.ports = {}
 
     def get(self, path):
-        return {'items': [obj for obj in self.objects if path == f'/api/v1/{obj["kind"].lower()}s']}
+        return {'items': [obj for obj in self.objects if path.endswith(f'/{obj["kind"].lower()}s')]}
 
     def stream(self, path, _query, body, **_):
         name, _, rest = path.removeprefix('/api/v1/nodes/').partition('/proxy')

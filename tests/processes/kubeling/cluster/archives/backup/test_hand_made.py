@@ -1,5 +1,6 @@
 """Hand-made volumes through a backup and a restore, with a real store and the real handlers of nodes."""
 
+import asyncio
 import os
 import shutil
 
@@ -9,11 +10,13 @@ import pytest
 from kclient.errors import ApiError
 from kcore.contracts.holders import holder_of
 from knode.localvolumes import ownership
+from knode.node.linux import asroot
 from knode.node.linux.userns import UserIdMode
 from knode.runtime.tracer.filesystem import stored as notes
 from kubeling.cluster.archives.backup import restore as restoring
 from kubeling.cluster.archives.backup import save as saving
 from kubeling.cluster.archives.backup.file import contents, writing
+from kubeling.cluster.archives.backup.hand_made import UnpackedRoots
 from kubeling.cluster.archives.backup.restore import RestoreOptions, describe, restore
 from kubeling.cluster.archives.backup.volumes import Fleet
 from kubeling.cluster.errors import ClusterError
@@ -186,12 +189,25 @@ def test_a_node_of_an_earlier_release_is_asked_again_for_its_provisioned_volumes
     assert outcomes[roots.name] == {'error': 'node node-1: its release sends no hand-made volumes; upgrade it'}
 
 
-@pytest.mark.parametrize('item', [{'node': '..', 'paths': []}, {'node': 'a', 'paths': ['/a/../..']}, {'node': 'a'}])
-async def test_a_node_refuses_a_malformed_request(tmp_path, monkeypatch, item):
-    def post():
-        return list(api.stream('/api/v1/nodes/a/proxy/volumes/export', {}, orjson.dumps([item])))
+async def test_a_node_refuses_a_malformed_request_and_an_unknown_agent(tmp_path):
+    def post(body):
+        return asyncio.to_thread(b''.join, api.stream('/api/v1/nodes/a/proxy/volumes/export', {}, body))
 
     api = Api([])
+    items = {'node': '..', 'paths': []}, {'node': 'a', 'paths': ['/a/../..']}, {'node': 'a'}
     async with api.agent('a', tmp_path / 'node-1'):
-        with pytest.raises(ApiError, match='the body must be'):
-            await api.used_by(saving, monkeypatch, post)
+        for body in (b'[', *(orjson.dumps([item]) for item in items)):
+            with pytest.raises(ApiError, match='the body must be'):
+                await post(body)
+        assert b'{"error":"[Errno 2] No such file' in await post(b'[{"node": "b", "paths": []}]')
+
+
+async def test_a_tree_that_cannot_be_searched_or_moved_is_an_error(tmp_path, monkeypatch):
+    write(tmp_path / 'tree', 'node-1', '/data/value', 'saved')
+    (tmp_path / 'node-1').touch()
+    tree = UnpackedRoots.of(tmp_path / 'tree', ['/data'])
+    with pytest.raises(ClusterError, match=r'cannot be moved into .*node-1: .*File exists'):
+        await tree.put_in_place(tmp_path, {'node-1': 'node-1'}, None, ENV)
+    monkeypatch.setattr(asroot, 'COMMAND', ('false',))
+    with pytest.raises(ClusterError, match='cannot be searched: a helper process ended with code 1'):
+        UnpackedRoots.of(tmp_path / 'tree', ['/data'])

@@ -32,10 +32,11 @@ async def test_a_restored_server_runs_no_pods_until_its_agent_is_enabled(env, tm
 
 
 async def test_a_restore_in_place_keeps_what_was_hardened_after_the_backup(layout, env, tmp_path):
-    layout.changed(override(machine_programs='allow', stand_in_writes='machine')).save(env)
+    layout.changed(override(machine_programs='allow', stand_in_writes='machine', backup_schedule='@daily')).save(env)
     save(layout, tmp_path / 'backup', 'secret', env, volumes=False)
     elsewhere = await restore(tmp_path / 'backup', 'secret', tmp_path / 'new', RestoreOptions(), env)
     assert elsewhere.layout.settings.machine_programs == 'allow'
+    assert elsewhere.notes == ['The original made scheduled backups. Give this cluster its own --backup-schedule.']
     layout.changed(override(machine_programs='refuse', stand_in_writes='machine')).save(env)
     done = await restore(tmp_path / 'backup', 'secret', layout.data, RestoreOptions(), env)
     assert (done.layout.settings.machine_programs, done.layout.settings.stand_in_writes) == ('refuse', 'machine')
@@ -80,9 +81,12 @@ async def test_the_users_file_is_never_changed_and_must_have_those_settings(hard
     assert file.read_text() == text
 
 
-def test_no_backup_is_written_without_the_settings_of_the_running_cluster(layout, env, tmp_path, monkeypatch):
+def test_a_backup_without_the_settings_of_the_components_is_incomplete(layout, env, tmp_path, monkeypatch):
     with subprocess.Popen(['/bin/true']) as ended:
         process = psutil.Process(ended.pid)
     monkeypatch.setattr(guards.supervisors, 'of', lambda *_: {'supervisor': process})
-    with pytest.raises(ClusterError, match='the settings of the running cluster cannot be read'):
-        save(layout, tmp_path / 'backup', 'secret', env, volumes=False)
+    [missing] = save(layout, tmp_path / 'first', 'secret', env, volumes=False).missing
+    assert 'are not in the backup: the settings of the running cluster cannot be read' in missing
+    (layout.data / 'kubeling.yaml').symlink_to('moved')
+    [missing] = save(layout, tmp_path / 'second', 'secret', env, volumes=False).missing
+    assert 'No such file' in missing
