@@ -126,7 +126,7 @@ def test_files_for_the_nodes_need_consent(tmp_path, base):
         ({'./node-1/root': LINK}, '/data', 'it is a link'),
         ({'./node-1/root/data': LINK, './node-1/root/data/new': FILE}, '/data', 'is damaged'),
         ({'./pki/root/data': FILE}, '/data', "'pki' is no folder of a node"),
-        ({'./node-1/root/etc': LINK}, '/etc/data', ''),
+        ({'./node-1/root/etc': LINK, './node-1/root{outside}/data': FILE}, '/etc/data', ''),
         ({'./node-1/data': FILE}, '/../data', ''),
     ],
 )
@@ -136,7 +136,8 @@ async def test_a_hostile_tree_writes_nowhere(tmp_path, names, path, why):
     (outside / 'data').mkdir()
     (tmp_path / 'new').mkdir()
     more = {LINK: {'target': str(outside)}, FILE: {'size': 0}}
-    crafted = with_roots(tmp_path, *(entry(name, mode, **more[mode]) for name, mode in names.items()), path=path)
+    entries = (entry(name.format(outside=outside), mode, **more[mode]) for name, mode in names.items())
+    crafted = with_roots(tmp_path, *entries, path=path)
     with file.opened(crafted) as saved:
         unpacking = unpack_roots(saved, tmp_path / 'new', None, ENV, sync=False)
         [error] = await asyncio.gather(unpacking, return_exceptions=True)
