@@ -1,7 +1,8 @@
 """The root directory of a private node whose containers are traced.
 
 Nothing can be mounted there. The node's mounts are a table, by which the agent resolves paths, and each container gets
-those that lie inside its host paths.
+those that lie inside its host paths. /dev, /proc and /sys are the machine's in the table. The tracer replaces them for
+containers that are not privileged.
 """
 
 import contextlib
@@ -19,6 +20,9 @@ from knode.runtime.node_root import CreateIfMissing, NodeRoot, OpenedPath
 from knode.runtime.tracer.filesystem import stored
 
 TOP = Path('/')
+SHM = '/dev/shm'  # noqa: S108 — the node's own
+SHM_DIRECTORY = 'dev-shm'
+"""The directory beside the root that is the node's /dev/shm."""
 
 
 class TracedNodeRoot(NodeRoot):
@@ -45,7 +49,15 @@ class TracedNodeRoot(NodeRoot):
                 os.rmdir(self._locate(self._resolve(path)).source)
 
     async def prepare(self) -> None:
+        self._forget_if_moved()
         self._populate()
+
+    def _forget_if_moved(self) -> None:
+        """Empty the table if the source of a `--mount` leads elsewhere now, because a link has changed."""
+        if any(os.path.realpath(source) != real for source, real in self._followed.items()):
+            self._followed.clear()
+            del self._table
+            self._populated = False
 
     def container_mounts(self, mount: Mount, path: str) -> list[Mount]:
         self._populate()
@@ -69,9 +81,14 @@ class TracedNodeRoot(NodeRoot):
         return [*super().mount_points(), *(Path(source) for source, _, _ in self._contents()['mounts'])]
 
     @cached_property
+    def _followed(self) -> dict[str, str]:
+        """Where the source of each `--mount` has led when the table was filled."""
+        return {}
+
+    @cached_property
     def _table(self) -> dict[Path, Mount]:
         """The node's mounts, by their paths in the node. `_populate` adds all but the root itself."""
-        return {TOP: Mount(str(self.directory), '/')}
+        return {TOP: Mount(os.path.realpath(self.directory), '/')}
 
     def _populate(self) -> None:
         """Create the files that the root lacks, and fill the table of mounts. Raises OSError."""
@@ -89,11 +106,20 @@ class TracedNodeRoot(NodeRoot):
             target = self._resolve(path)
             for covered in [known for known in self._table if target in known.parents]:
                 del self._table[covered]
-            if self._locate(target).source == str(self.outside(str(target))):
+            if self._locate(target).source == str(self._table[TOP].source / target.relative_to(TOP)):
                 self._make_mount_point(target, source)
             self._table[target] = Mount(os.path.realpath(source), str(target), read_only)
+            if source == path == '/dev':
+                self._table[Path(SHM)] = Mount(self._make_shared_memory(), SHM)
+        self._followed.update({mount.machine: os.path.realpath(mount.machine) for mount in self._mounts})
         self._populated = True
         self.used.set()
+
+    def _make_shared_memory(self) -> str:
+        directory = self.directory.with_name(SHM_DIRECTORY)
+        self._env.disk.mkdir(directory, 0o700)
+        directory.chmod(0o1777)
+        return os.path.realpath(directory)
 
     def _make_mount_point(self, target: Path, source: str) -> None:
         """Create what a mount covers. Without it, a container could not mount a directory above it read-only."""
