@@ -15,6 +15,8 @@ NAME_MAX = 255
 AT_FDCWD = -100
 AT_SYMLINK_NOFOLLOW = 0x100
 AT_EMPTY_PATH = 0x1000
+O_PATH = 0o10000000
+"""For constants of modules that are also imported where `os` lacks it."""
 MAP_FIXED = 0x10
 SO_PEERCRED = 17
 PR_SET_NO_NEW_PRIVS = 38

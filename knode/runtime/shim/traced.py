@@ -1,15 +1,18 @@
-"""The sandbox that needs no privilege: a tracer shows each container its files and its user. It isolates nothing."""
+"""The sandbox that needs no privilege: a tracer shows each container its files and its user."""
 
 import os
 from collections.abc import Iterator, Mapping
 
-from knode.node.linux import host
+from knode.node.linux import host, kernel
 from knode.runtime.shim import cgroup_view, identity, mounts, rootfs
 from knode.runtime.shim.contract import CONTROLLER_LIST
 from knode.runtime.shim.sandbox import Spec
 from knode.runtime.shim.users import Users
 from knode.runtime.tracer.handle import Tracer
 from knode.runtime.tracer.settings import Mount, Settings
+
+_NODE_IPC = 'ipc'
+"""The directory in a private node's through which its pods with `hostIPC` share their objects."""
 
 
 class TracingSandbox:
@@ -24,6 +27,9 @@ class TracingSandbox:
         if beside >= 0:
             self.tracer.enter(spec['id'])
             return
+        if self._diff:  # a build: unlike a shim, it has the descriptors of its caller, and it starts no execs
+            _close_at_exec()
+            hide_abstract_sockets()
         self.tracer.enter(spec['id'], self._settings(spec))
         if spec['root']:
             for path in (*spec['root']['volumes'], spec['cwd']):
@@ -36,7 +42,7 @@ class TracingSandbox:
         return identity.take(spec, Users())
 
     def before_exec(self, spec: Spec, program: str) -> None:
-        """Nothing is checked, because a traced container can reach the machine's files anyway."""
+        """Nothing is checked, because the tracer finds each program and its loader in the container's own files."""
 
     def keep(self, spec: Spec, descriptors: Mapping[str, int]) -> None:
         """Nothing is stored, because the tracer knows each container."""
@@ -61,17 +67,34 @@ class TracingSandbox:
             files = Settings((), spec['layer']['directory'], volumes, layer_over_machine=True)
         else:
             files = Settings((), spec['staging'], volumes)
+        node = spec.get('node_directory')
         return files._replace(
             hostname=spec['hostname'],
             read_only_root=spec['read_only_root'],
             share_pids=bool(not root or spec.get('share_pids')),
             pids_of=spec.get('pids_of', ''),
             host_pids=bool(spec.get('host_pids')),
-            host_ipc=bool(spec.get('host_ipc')),
+            host_ipc=bool(spec.get('host_ipc') and not node),
+            node_ipc=f'{node}/{_NODE_IPC}' if node and spec.get('host_ipc') else '',
+            private_node=bool(node),
+            privileged=bool(spec.get('privileged')),
             host_network=bool(spec.get('host_network')),
             owners=bool(root),
             diff=self._diff,
         )
+
+
+def hide_abstract_sockets() -> None:
+    """Keep the caller and its descendants from the abstract sockets of others, if the kernel can. Raises OSError."""
+    host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
+    kernel.hide_abstract_sockets()
+
+
+def _close_at_exec() -> None:
+    """Pass on no descriptor but the standard streams. Raises OSError."""
+    for fd in map(int, os.listdir('/proc/self/fd')):
+        if fd > 2 and os.path.lexists(f'/proc/self/fd/{fd}'):  # that of the listing is closed again
+            os.set_inheritable(fd, False)
 
 
 def _volume(mount: Spec) -> Mount:
@@ -83,7 +106,11 @@ def _volume(mount: Spec) -> Mount:
         return Mount('/' + mount['sub_path'], target, read_only=True, layers=mount['layers'])
     source = mounts.open_beneath(mount['source'], mount['sub_path'], within=mount.get('within', ''))
     path = os.readlink(f'/proc/self/fd/{source}')
-    optional = {name: mount[name] for name in ('notes', 'no_exec', 'has_data', 'group', 'users') if name in mount}
+    if mount.get('is_resolved') and path.lower() != mount['source'].lower():  # some file systems ignore the case
+        # A pod has put a link on the path since the agent has resolved it.
+        raise mounts.MountError(f'the host path of "{target}" has changed while it was mounted')
+    names = ('notes', 'no_exec', 'has_data', 'group', 'users', 'is_device')
+    optional = {name: mount[name] for name in names if name in mount}
     return Mount(path, target, mount['read_only'], descriptor=source, **optional)
 
 

@@ -10,7 +10,15 @@ from knode.runtime.shim.container import Container
 from knode.runtime.shim.contract import TRACER_DIRECTORY
 from knode.runtime.shim.loop import Loop
 from knode.runtime.shim.sandbox import StartError
-from knode.runtime.shim.traced import TracingSandbox
+from knode.runtime.shim.traced import TracingSandbox, hide_abstract_sockets
+
+
+def _keeps_to_itself(spec: Mapping[str, Any]) -> bool:
+    """Whether the pod of a container needs no abstract socket and no process of the machine.
+
+    The kernel can then enforce that for the shim, of which all containers and exec commands are children.
+    """
+    return bool(spec['root']) and not any(spec.get(name) for name in ('privileged', 'host_network', 'host_pids'))
 
 
 class TracedChildren(Children):
@@ -22,10 +30,14 @@ class TracedChildren(Children):
         super().__init__(containers, loop, changed)
         self._loop = loop
         self._tracing: TracingSandbox | None = None
+        self._has_started = False
 
     def start(self, c: Container, spec: dict[str, Any], stdio: Sequence[int], *, tty: bool) -> None:
         if self._tracing is None:
             try:
+                if not self._has_started and _keeps_to_itself(spec):
+                    hide_abstract_sockets()
+                self._has_started = True
                 tracing = TracingSandbox(os.path.abspath(TRACER_DIRECTORY), spec.get('network'))
             except OSError as e:
                 raise StartError(f'unable to start container process: tracer: {e.strerror}') from e

@@ -6,6 +6,7 @@ Source: the kernel's asm/unistd_64.h and asm-generic/unistd.h; a test compares t
 """
 
 import errno
+import signal
 import socket
 
 from kcore.tracing.seccomp import NEW_NAMESPACES
@@ -13,7 +14,7 @@ from kcore.tracing.system import SO_PEERCRED
 from knode.runtime.tracer.files import attributes, listing, naming, opening, status
 from knode.runtime.tracer.processes import ids, machine, pids, programs, signals
 from knode.runtime.tracer.processes.ipc import Ipc
-from knode.runtime.tracer.rows import Row, if_among, if_flags, if_given, with_error
+from knode.runtime.tracer.rows import Row, if_among, if_flags, if_given, unless_among, with_error
 from knode.runtime.tracer.sockets import ipv6_headers, messages, unix
 from knode.runtime.tracer.sockets.inet import Connections
 from knode.runtime.tracer.sockets.interfaces import IOCTLS
@@ -35,8 +36,9 @@ _FS_IOC_FSSETXATTR = 0x401C5820
 _IF_CHATTR = with_error(errno.ENOTSUP, {1: (_FS_IOC_SETFLAGS, _FS_IOC_FSSETXATTR)})
 """These requests would change a file of the image through a descriptor for reading."""
 _IF_ADDRESS_OR_MUSL = if_among({2: [messages.MUSL_NETLINK_BYTES], 3: [socket.MSG_DONTWAIT]}, otherwise=if_given(4))
-_IF_FIRST_IS_1 = if_among({0: [1]})
 _IF_SECOND_IS_1 = if_among({1: [1]})
+_UNLESS_PREEMPTING = if_among({0: [1]}, otherwise=unless_among({2: [signal.SIGURG]}))
+"""Go preempts its threads with this signal, which others ignore."""
 _IF_CLOCK_OF_1 = if_among({0: pids.CLOCKS_OF_INIT})
 _IF_INTERFACE_OR_PID = if_among({1: (*IOCTLS, *pids.IOCTLS)})
 _IF_ABOUT_INTERFACES = if_among(
@@ -60,11 +62,13 @@ _NO_RIGHTS = 'Capabilities have no effect in the kernel.'
 _PID = "All process ids but 1 are the machine's."
 _TID = "A futex that is robust or inherits priority must hold the machine's id of thread 1. The C library uses that."
 _SIGNALFD = "A `signalfd` shows the sender with the machine's ids."
-_THREAD = 'Only a signal for process 1 is checked.'
+_THREAD = 'SIGURG is not checked, and does not pass between a container and its exec commands.'
+_INSPECT = 'With Landlock, it works only among the descendants of one first process or exec command.'
 _IPC = "The ids and the limits are the machine's."
 _KINDS = 'There is no audit log. `AF_PACKET` is refused. A request of `NETLINK_SOCK_DIAG` fails with ECONNREFUSED.'
 _FAST_OPEN = '`MSG_FASTOPEN` fails with EOPNOTSUPP.'
-_FIRST_ONLY = "With addresses, it sends one message at a time. A Unix socket's path is not translated."
+_CONNECT = 'IPv6 reaches only localhost. While it waits for a Unix socket, a signal may not make it fail with EINTR.'
+_FIRST_ONLY = 'With addresses, it sends one message at a time.'
 _SENDER = f'A UDP socket remembers its last {RECENT_MAX:,} peers. A Unix sender shows its name and ids on the machine.'
 _PEER = "`SO_PEERCRED` shows a peer in another pod with the caller's user."
 _STRICT = '`NETLINK_GET_STRICT_CHK` fails with ENOPROTOOPT. `SO_BINDTODEVICE` has no effect.'
@@ -191,32 +195,34 @@ PROCESSES = (
     Row('waitid', 247, 95, pids.for_second, stops=if_among({0: [pids.P_PGID], 1: [1]})),
     Row('kill', 62, 129, signals.kill, _SIGNALFD),
     Row('tkill', 200, 130, signals.to_process),
-    Row('tgkill', 234, 131, signals.to_thread, _THREAD, stops=_IF_FIRST_IS_1),
+    Row('tgkill', 234, 131, signals.to_thread, _THREAD, stops=_UNLESS_PREEMPTING),
     Row('rt_sigqueueinfo', 129, 138, signals.to_process),
     Row('rt_tgsigqueueinfo', 297, 240, signals.to_thread),
     Row('rt_sigtimedwait', 128, 137, signals.rt_sigtimedwait, stops=if_given(1)),
     Row('pidfd_send_signal', 424, 424, signals.pidfd_send_signal),
     Row('pidfd_open', 434, 434, pids.for_process),
+    Row('pidfd_getfd', 438, 438, pids.inspect_descriptor, _INSPECT),
+    Row('process_madvise', 440, 440, pids.inspect_descriptor, _INSPECT),
     Row('prlimit64', 302, 261, pids.for_process, stops=if_given(0)),
     Row('sched_setaffinity', 203, 122, pids.for_process, stops=if_given(0)),
     Row('sched_setparam', 142, 118, pids.for_process, stops=if_given(0)),
     Row('sched_setscheduler', 144, 119, pids.for_process, stops=if_given(0)),
     Row('sched_setattr', 314, 274, pids.for_process, stops=if_given(0)),
-    Row('sched_getaffinity', 204, 123, pids.for_process, stops=_IF_FIRST_IS_1),
-    Row('sched_getparam', 143, 121, pids.for_process, stops=_IF_FIRST_IS_1),
-    Row('sched_getscheduler', 145, 120, pids.for_process, stops=_IF_FIRST_IS_1),
-    Row('sched_getattr', 315, 275, pids.for_process, stops=_IF_FIRST_IS_1),
-    Row('sched_rr_get_interval', 148, 127, pids.for_process, stops=_IF_FIRST_IS_1),
-    Row('get_robust_list', 274, 100, pids.for_process, stops=_IF_FIRST_IS_1),
-    Row('process_vm_readv', 310, 270, pids.for_process, stops=_IF_FIRST_IS_1),
-    Row('process_vm_writev', 311, 271, pids.for_process),
-    Row('migrate_pages', 256, 238, pids.for_process, stops=if_given(0)),
-    Row('move_pages', 279, 239, pids.for_process, stops=if_given(0)),
-    Row('kcmp', 312, 272, pids.kcmp),
-    Row('perf_event_open', 298, 241, pids.for_second, stops=_IF_SECOND_IS_1),
-    Row('getpriority', 140, 141, pids.priority, stops=_IF_SECOND_IS_1),
+    Row('sched_getaffinity', 204, 123, pids.for_process, stops=if_given(0)),
+    Row('sched_getparam', 143, 121, pids.for_process, stops=if_given(0)),
+    Row('sched_getscheduler', 145, 120, pids.for_process, stops=if_given(0)),
+    Row('sched_getattr', 315, 275, pids.for_process, stops=if_given(0)),
+    Row('sched_rr_get_interval', 148, 127, pids.for_process, stops=if_given(0)),
+    Row('get_robust_list', 274, 100, pids.inspect_first, _INSPECT, stops=if_given(0)),
+    Row('process_vm_readv', 310, 270, pids.inspect_first, _INSPECT),
+    Row('process_vm_writev', 311, 271, pids.inspect_first, _INSPECT),
+    Row('migrate_pages', 256, 238, pids.inspect_first, _INSPECT, stops=if_given(0)),
+    Row('move_pages', 279, 239, pids.inspect_first, _INSPECT, stops=if_given(0)),
+    Row('kcmp', 312, 272, pids.kcmp, _INSPECT),
+    Row('perf_event_open', 298, 241, pids.inspect_second, _INSPECT, stops=if_given(1)),
+    Row('getpriority', 140, 141, pids.priority, stops=if_given(1)),
     Row('setpriority', 141, 140, pids.priority, '`PRIO_USER` fails with EPERM.'),
-    Row('ioprio_get', 252, 31, pids.priority, stops=_IF_SECOND_IS_1),
+    Row('ioprio_get', 252, 31, pids.priority, stops=if_given(1)),
     Row('ioprio_set', 251, 30, pids.priority, '`IOPRIO_WHO_USER` fails with EPERM.'),
     Row('clock_gettime', 228, 113, pids.for_clock, stops=_IF_CLOCK_OF_1),
     Row('clock_getres', 229, 114, pids.for_clock, stops=_IF_CLOCK_OF_1),
@@ -261,14 +267,14 @@ SOCKETS = (
     Row('socket', 41, 198, Unix.create_socket, _KINDS, of=Unix, stops=_IF_OF_MACHINE),
     Row('bind', 49, 200, Unix.bind, 'A multicast group has no other member.', of=Unix),
     Row('listen', 50, 201, Connections.listen, of=Connections),
-    Row('connect', 42, 203, Unix.connect, 'IPv6 reaches only localhost.', of=Unix),
+    Row('connect', 42, 203, Unix.connect, _CONNECT, of=Unix),
     Row('accept', 43, 202, Connections.accept, of=Connections),
     Row('accept4', 288, 242, Connections.accept, of=Connections),
     Row('getsockname', 51, 204, Unix.get_name, of=Unix),
     Row('getpeername', 52, 205, Unix.get_name, of=Unix),
     Row('sendto', 44, 206, Unix.sendto, _FAST_OPEN, of=Unix, stops=if_given(4)),
     Row('sendmsg', 46, 211, Unix.sendmsg, _FAST_OPEN, of=Unix),
-    Row('sendmmsg', 307, 269, Messages.sendmmsg, _FIRST_ONLY, of=Messages),
+    Row('sendmmsg', 307, 269, Unix.sendmmsg, _FIRST_ONLY, of=Unix),
     Row('recvfrom', 45, 207, Messages.recvfrom, _SENDER, of=Messages, stops=_IF_ADDRESS_OR_MUSL),
     Row('recvmsg', 47, 212, Messages.recvmsg, _SENDER, of=Messages),
     Row('recvmmsg', 299, 243, Messages.recvmmsg, _SENDER, of=Messages),

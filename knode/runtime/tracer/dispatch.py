@@ -7,7 +7,7 @@ from types import MethodType
 from kcore.tracing import seccomp
 from kcore.tracing.answers import Answer
 from kcore.tracing.registers import CALL_BYTES
-from kcore.tracing.seccomp import ERRNO
+from kcore.tracing.seccomp import ERRNO, TRACE
 from kcore.tracing.syscalls import AARCH64
 from knode.runtime.tracer import calls
 from knode.runtime.tracer.ipc_objects import IpcObjects
@@ -25,6 +25,10 @@ from knode.runtime.tracer.sockets.unix import Unix
 from knode.runtime.tracer.threads import Content, Handler
 
 _MISSING = ERRNO | errno.ENOSYS
+_FREE = {'openat', *(row.name for row in calls.SOCKETS)} - {'ioctl'}
+"""The calls that the launcher's own instructions make without a stop. A program can use these instructions too."""
+_TRACE_ANYWHERE = TRACE | 1
+"""The kernel ignores this bit, and `seccomp.untraced_at` leaves such a rule as it is."""
 _IN_FILTER_ORDER = sorted(calls.ROWS, key=lambda row: row.stops is always)
 """Rows with a condition come first. Their calls, such as send, mostly pass, and should do so after few comparisons."""
 
@@ -41,16 +45,17 @@ class _Plan:
             number = row.aarch64 if AARCH64 else row.x86_64
             if number is None:
                 continue
+            stop = TRACE if row.name in _FREE else _TRACE_ANYWHERE
             if row.fails:
                 rules.append(row.fails(number))
             if row.handler is None:
                 rules.append(seccomp.filter_rule([number], _MISSING))
             elif row.of is None:
                 self.functions[number] = row.name, row.handler
-                rules.append(row.stops(number))
+                rules.append(row.stops(number, stop))
             elif row.of not in lacking:
                 self.methods.append((number, row.name, row.handler, row.of))
-                rules.append(row.stops(number))
+                rules.append(row.stops(number, stop))
         program = seccomp.build_filter(*rules, seccomp.answer_newer(calls.NEWEST, _MISSING), foreign=_MISSING)
         self.filter = seccomp.untraced_at(program, *(address + CALL_BYTES for address in launcher.FREE_CALLS))
 
@@ -64,7 +69,7 @@ class Dispatch:
     """The `table` of one pod's handlers, and the `filter` for its processes."""
 
     def __init__(self, network: object, objects: IpcObjects) -> None:
-        ipc = Ipc(objects)
+        ipc = self.ipc = Ipc(objects)
         socket_parts, network_files = _socket_parts(network)
         parts = {type(part): part for part in (ipc, *socket_parts)}
         self.generated: dict[bytes, Content] = ipc.generated() | network_files
@@ -94,6 +99,7 @@ def _socket_parts(network: object) -> tuple[list[object], dict[bytes, Content]]:
         'getpeername': connections.getpeername,
         'sendto': messages.sendto,
         'sendmsg': messages.sendmsg,
+        'sendmmsg': messages.sendmmsg,
     }
     unix = Unix(of_other_families)
     files = SocketTables(connections, unix).generated() | devices.generated(messages.interfaces)

@@ -1,5 +1,6 @@
 """Follows the containers of a pod: which thread belongs to which, and when each ends."""
 
+import itertools
 import os
 import shutil
 import sys
@@ -8,6 +9,7 @@ from kcore.tracing.engine import TracingEngine, kill
 from kcore.tracing.registers import ARGUMENTS, CALL
 from kcore.tracing.stops import CallStops, HandlerTable
 from kcore.tracing.syscalls import SYSCALL_NAMES
+from knode.runtime.tracer import confinement, landlock
 from knode.runtime.tracer.files.mounting import Mounting
 from knode.runtime.tracer.filesystem.streams import STREAMS
 from knode.runtime.tracer.loader import launcher
@@ -32,6 +34,7 @@ class PodEngine(TracingEngine[PodThread]):
         """Why the files of a container could not be completed."""
         self._pod = pod
         self._containers: dict[str, Container] = {}
+        self._domains = itertools.count()
 
     def admit(self, pid: int, name: str, settings: Settings | None, umask: int) -> Container:
         """Trace a process: the first of a container if there are settings. Raises OSError with a text for people."""
@@ -40,7 +43,7 @@ class PodEngine(TracingEngine[PodThread]):
             container = Container(self._pod, name, settings, pid, self._pid_namespace(settings, pid))
         if not container:
             raise ProcessLookupError(0, 'container not running')
-        t = PodThread(pid, container, Process(pid, umask), PodMemory(), User())
+        t = PodThread(pid, container, Process(pid, umask, next(self._domains)), PodMemory(), User())
         t.process.has_entered = True
         try:
             t.seize_filtered()
@@ -48,11 +51,14 @@ class PodEngine(TracingEngine[PodThread]):
             raise OSError(e.errno, f'ptrace: {str(e.strerror).lower()}') from e
         if container.owners:
             STREAMS.add(pid, is_command=not settings)
+        container.terminals.add_streams(pid)
         if settings:
             os.mkdir(container.directory, 0o700)
             self.threads[pid] = t
             try:
                 Mounting(t).run()
+                if container.is_confined and landlock.version():
+                    confinement.hold_files(container)
             except OSError:
                 del self.threads[pid]
                 shutil.rmtree(container.directory)
@@ -61,6 +67,11 @@ class PodEngine(TracingEngine[PodThread]):
         t.view = container.view
         self.threads[pid] = t
         return container
+
+    def add_rules(self, ruleset: int, container: Container) -> None:
+        """Fill the Landlock ruleset of a process that has been admitted. Raises OSError."""
+        others = (other for other in self._containers.values() if other is not container)
+        confinement.add_rules(ruleset, container, [other for other in others if container.sees(other.first)])
 
     def _pid_namespace(self, settings: Settings, first: int) -> PidNamespace:
         target = self._containers.get(settings.pids_of)
@@ -83,7 +94,7 @@ class PodEngine(TracingEngine[PodThread]):
         flags = _IMPLIED_FLAGS.get(SYSCALL_NAMES[parent.registers[CALL]], parent.registers[ARGUMENTS[0]])
         process = parent.process
         if not flags & _CLONE_THREAD:
-            process = Process(tid, process.umask, process.cwd, process.program)
+            process = Process(tid, process.umask, process.domain, process.cwd, process.program)
         memory = parent.memory if flags & _CLONE_VM else PodMemory()
         child = PodThread(tid, parent.container, process, memory, parent.user)
         child.view = parent.view
@@ -139,4 +150,5 @@ class PodEngine(TracingEngine[PodThread]):
                     container.notes.save(os.path.dirname(mount.source))
         except OSError as e:
             self.failure = str(e)
+        container.grants = []
         shutil.rmtree(container.directory, ignore_errors=True)  # the pod's directory may be gone

@@ -16,9 +16,9 @@ from typing import Any
 from kcore.tracing import seccomp, system
 from kcore.tracing.probe import why_not_traceable
 from knode.node.linux import host, passing
-from knode.runtime.tracer import service
+from knode.runtime.tracer import landlock, service
+from knode.runtime.tracer.held import Held
 from knode.runtime.tracer.ipc_objects import remove_recorded
-from knode.runtime.tracer.lending import Held
 from knode.runtime.tracer.loader import launcher
 from knode.runtime.tracer.settings import Settings
 
@@ -36,7 +36,7 @@ class Tracer:
 
         directory:  for the tracer's own files; programs must be allowed to run from it.
         network:    the settings of `inet`.
-        guarded:    keep traced processes out of the tracer's memory. It needs CAP_SYS_PTRACE and a short `directory`.
+        guarded:    keep traced processes out of the tracer's memory. It needs CAP_SYS_PTRACE.
         """
         self._directory = os.path.realpath(directory)
         service.prepare(self._directory)
@@ -69,7 +69,14 @@ class Tracer:
         self._map_launcher()
         umask = os.umask(0)
         os.umask(umask)
-        answer = self._ask({'pid': os.getpid(), 'name': name, 'settings': settings, 'umask': umask})
+        ruleset = landlock.new_ruleset()
+        try:
+            answer = self._ask({'pid': os.getpid(), 'name': name, 'settings': settings, 'umask': umask}, ruleset)
+            if answer['has_rules']:
+                landlock.restrict(ruleset)
+        finally:
+            if ruleset >= 0:
+                os.close(ruleset)
         if answer['is_init']:
             host.prctl(host.PR_SET_CHILD_SUBREAPER, 1)  # orphans become its children, also after an exec
         sys.meta_path.clear()  # from here on an import would run the image's code
@@ -93,7 +100,7 @@ class Tracer:
             os.close(self.reports)
             with contextlib.suppress(ChildProcessError):
                 os.waitpid(self.pid, 0)
-            remove_recorded(self._directory)  # if it has been killed
+            remove_recorded(self._directory)  # its own if it has been killed, and the node's if it was the last
 
     def _map_launcher(self) -> None:
         """Give this process the memory that an exec gives every later one."""
@@ -107,12 +114,13 @@ class Tracer:
         if places != [launcher.CODE, launcher.DATA]:
             raise OSError(errno.EBUSY, 'this process already runs in a traced container')
 
-    def _ask(self, request: dict[str, Any]) -> dict[str, Any]:
+    def _ask(self, request: dict[str, Any], ruleset: int = -1) -> dict[str, Any]:
+        """Send a request. ruleset: one of Landlock, to which the tracer adds the files of the container."""
         ours, theirs = socket.socketpair()
         try:
             with ours:
                 with theirs:
-                    passing.send_with_fds(self._requests, b'.', theirs.fileno())
+                    passing.send_with_fds(self._requests, b'.', theirs.fileno(), ruleset)
                 poll = select.poll()
                 poll.register(ours, select.POLLIN)
                 os.kill(self.pid, service.WAKE_UP)

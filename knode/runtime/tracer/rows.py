@@ -5,34 +5,42 @@ from typing import NamedTuple
 
 from kcore.tracing import seccomp
 from kcore.tracing.answers import Answer
-from kcore.tracing.seccomp import ALLOW, ERRNO, TRACE
+from kcore.tracing.seccomp import ALLOW, ERRNO
 
-Rule = Callable[[int], bytes]
-"""Makes the part of a seccomp filter for the call with a number. A filter sees the arguments, but no memory."""
+Rule = Callable[[int, int], bytes]
+"""Makes the part of a seccomp filter for the call with a number, from the action that stops a thread.
+
+A filter sees the arguments, but no memory.
+"""
 
 
-def always(number: int) -> bytes:
-    return seccomp.filter_rule([number], TRACE)
+def always(number: int, stop: int) -> bytes:
+    return seccomp.filter_rule([number], stop)
 
 
 def if_given(position: int) -> Rule:
     """Stop unless an argument is 0 or NULL."""
-    return lambda number: seccomp.answer_if_given(number, position, TRACE)
+    return lambda number, stop: seccomp.answer_if_given(number, position, stop)
 
 
 def if_flags(position: int, flags: int) -> Rule:
     """Stop if an argument has one of these flags."""
-    return lambda number: seccomp.answer_if_any(number, position, flags, TRACE)
+    return lambda number, stop: seccomp.answer_if_any(number, position, flags, stop)
 
 
 def if_among(values: Mapping[int, Sequence[int]], *, otherwise: Rule | None = None) -> Rule:
     """Stop if the argument at each of these positions has one of its values."""
     if otherwise:
-        return lambda number: seccomp.when(number, values, TRACE) + otherwise(number)
-    return lambda number: seccomp.when(number, values, TRACE, ALLOW)
+        return lambda number, stop: seccomp.when(number, values, stop) + otherwise(number, stop)
+    return lambda number, stop: seccomp.when(number, values, stop, ALLOW)
 
 
-def with_error(error: int, values: Mapping[int, Sequence[int]]) -> Rule:
+def unless_among(values: Mapping[int, Sequence[int]]) -> Rule:
+    """The opposite of `if_among`."""
+    return lambda number, stop: seccomp.when(number, values, ALLOW, stop)
+
+
+def with_error(error: int, values: Mapping[int, Sequence[int]]) -> Callable[[int], bytes]:
     """Fail without a stop if the argument at each of these positions has one of its values."""
     return lambda number: seccomp.when(number, values, ERRNO | error)
 
@@ -52,5 +60,5 @@ class Row(NamedTuple):
     """The class of which the handler is a method. If the pod has no instance of it, the call does not stop."""
     stops: Rule = always
     """When the handler is needed. Other uses of the call go straight to the kernel."""
-    fails: Rule | None = None
+    fails: Callable[[int], bytes] | None = None
     """The uses that the filter refuses itself, in every pod."""

@@ -21,6 +21,7 @@ from knode.node.linux import host, passing
 from knode.runtime.tracer import user
 from knode.runtime.tracer.dispatch import Dispatch
 from knode.runtime.tracer.engine import PodEngine
+from knode.runtime.tracer.held import Held
 from knode.runtime.tracer.ipc_objects import IpcObjects, remove_recorded
 from knode.runtime.tracer.loader import launcher
 from knode.runtime.tracer.settings import Mount, Settings
@@ -75,9 +76,10 @@ class Service:
         os.set_blocking(reports, False)
         requests.setblocking(False)
         self._requests = requests
+        self._directory = directory
         self._objects = IpcObjects(directory)
         self._dispatch = Dispatch(network, self._objects)
-        pod = Pod(os.fsencode(directory), reports, guarded=guarded)
+        pod = Pod(os.fsencode(directory), reports)
         pod.generated = self._dispatch.generated
         self._engine = PodEngine(pod, self._dispatch.table)
         self._closing = False
@@ -110,11 +112,12 @@ class Service:
             if not fds:
                 self._close(None)
                 return
+            ruleset = Held(fds[1]) if fds[1:] else None
             with socket.socket(fileno=fds[0]) as asking:
                 asking.sendall(b' ')  # the client can stop its signals
                 request = json.loads(host.read_all(os.dup(fds[0])))
                 if request:
-                    asking.sendall(json.dumps(self._admit(request)).encode())
+                    asking.sendall(json.dumps(self._admit(request, ruleset)).encode())
                 else:
                     self._close(asking.dup())
 
@@ -123,14 +126,19 @@ class Service:
         self._closer = asking
         self._engine.end_all()
 
-    def _admit(self, request: dict[str, Any]) -> dict[str, Any]:
+    def _admit(self, request: dict[str, Any], ruleset: Held | None) -> dict[str, Any]:
         settings = None
         if request['settings']:
             settings = Settings(*request['settings'])
             settings = settings._replace(mounts=[Mount(*mount) for mount in settings.mounts])
         try:
+            if settings and settings.node_ipc:
+                self._dispatch.ipc.join(settings.node_ipc, self._directory)
             container = self._engine.admit(request['pid'], request['name'], settings, request['umask'])
+            if ruleset and container.grants:
+                self._engine.add_rules(ruleset.fd, container)
         except OSError as e:
             where = f'{os.fsdecode(e.filename)}: ' if e.filename else ''
             return {'error': f'{where}{e.strerror}', 'errno': e.errno}
-        return {'filter': self._dispatch.filter.hex(), 'is_init': container.pids.is_init(request['pid'])}
+        is_init = container.pids.is_init(request['pid'])
+        return {'filter': self._dispatch.filter.hex(), 'is_init': is_init, 'has_rules': bool(container.grants)}

@@ -24,6 +24,8 @@ class Mount(NamedTuple):
     """The pod's `fsGroup`. The files that the node has written have this group, which may read them."""
     users: Sequence[tuple[str, int]] = ()
     """Those of the node's files that are not root's: the rest of the path after `source`, and the user."""
+    is_device: bool = False
+    """Whether the container has been given the device files in it, and so may open them."""
 
 
 class Settings(NamedTuple):
@@ -55,3 +57,14 @@ class Settings(NamedTuple):
     """Whether the writable layer gets its whiteouts and notes when the container has ended."""
     layer_over_machine: bool = False
     """Whether a container without `layers` writes to `upper`, and not to the machine."""
+    privileged: bool = False
+    private_node: bool = False
+    """Whether the node is a machine of its own. A volume then shows a confined container nothing of the real
+    machine's processes, terminals and control groups."""
+    node_ipc: str = ''
+    """The directory through which the pod shares its IPC objects with the node's other pods that have this set."""
+
+    @property
+    def is_confined(self) -> bool:
+        """Whether the container is kept from the files, devices and processes of the agent's user."""
+        return bool(self.layers) and not self.privileged

@@ -20,11 +20,12 @@ from kcore.tracing.system import (
 from knode.node.linux import host
 from knode.runtime.tracer.filesystem import access_lists, protections
 from knode.runtime.tracer.filesystem.layers import UNKNOWN_ID, UNKNOWN_OWNER, OwnerNote
-from knode.runtime.tracer.filesystem.nodes import Node
+from knode.runtime.tracer.filesystem.nodes import Node, Tree
 from knode.runtime.tracer.filesystem.notes import Notes
+from knode.runtime.tracer.filesystem.terminals import Terminals
 from knode.runtime.tracer.filesystem.view import View
 from knode.runtime.tracer.filesystem.volumes import VolumeNotes
-from knode.runtime.tracer.lending import Lender
+from knode.runtime.tracer.held import Held
 from knode.runtime.tracer.loader import launcher
 from knode.runtime.tracer.loader.launches import Launch, Program
 from knode.runtime.tracer.pid_namespace import PidNamespace
@@ -41,8 +42,9 @@ _FORMS_OF_CWD = (AT_FDCWD & 0xFFFFFFFF, AT_FDCWD)
 class Pod:
     """What the containers of one tracer share."""
 
-    def __init__(self, directory: bytes, reports: int, *, guarded: bool) -> None:
-        self.lender = Lender(directory, guarded=guarded)
+    def __init__(self, directory: bytes, reports: int) -> None:
+        self.descriptors = b'/proc/%d/fd/' % os.getpid()
+        """The start of each path through a descriptor of the tracer."""
         self.directory = directory
         self.reports = reports
         self.launcher = directory + b'/launcher'
@@ -71,6 +73,12 @@ class Container:
         self.pids = pids
         self.hostname = settings.hostname.encode()
         self.owners = settings.owners
+        self.is_confined = settings.is_confined
+        self.grants: list[tuple[Held, int]] = []
+        """The files that the kernel allows it, with the rights of Landlock. Empty if the kernel checks none."""
+        self.trees: set[Tree] = set()
+        """Those of its mounts. Through /proc it can reach those of other containers."""
+        self.terminals = Terminals()
         self.notes = Notes()
         self.directory = b'%s/%d-%d' % (pod.directory, first, host.wall_ns())
         """Holds its /dev and the other files that the tracer makes up."""
@@ -134,8 +142,14 @@ class PodMemory(thread.Memory):
 class Process:
     """What the threads of a process share."""
 
-    def __init__(self, pid: int, umask: int, cwd: Node | None = None, program: Program | None = None) -> None:
+    def __init__(
+        self, pid: int, umask: int, domain: int, cwd: Node | None = None, program: Program | None = None
+    ) -> None:
         self.pid = pid
+        self.domain = domain
+        """Equal for the descendants of one process that has entered a container. They share a domain of Landlock."""
+        self.senders: dict[int, PodThread] = {}
+        """By signal: the thread for which the tracer has last sent it to this process."""
         self.umask = umask
         self.cwd = cwd
         self.program = program
@@ -176,6 +190,20 @@ class PodThread(thread.Thread):
         if self.slot:
             self.memory.free.append(self.slot)
             self.slot = 0
+
+    def is_in_domain(self, tid: int) -> bool:
+        """Whether the kernel lets it signal and inspect another thread. Otherwise the tracer has to do that for it."""
+        other = self.container.pod.threads.get(tid)
+        return not self.container.is_confined or (other is not None and other.process.domain == self.process.domain)
+
+    def check_inspection(self, tid: int) -> None:
+        """Raise OSError if a thread has the memory and the descriptors of the shim, or is not the pod's.
+
+        A process that enters a container is a copy of the shim until its first exec.
+        """
+        other = self.container.pod.threads.get(tid)
+        if not (self.is_in_domain(tid) or (other and other.process.program) or self.container.pids.kind == 'machine'):
+            raise failure(errno.EACCES)
 
     # --- files: all methods raise OSError
 

@@ -14,14 +14,13 @@ from kcore.tracing import system
 from kcore.tracing.answers import Answer
 from kcore.tracing.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, failure
 from knode.node.linux.credentials import UNCHANGED_ID
-from knode.runtime.tracer.files import rights
-from knode.runtime.tracer.filesystem import access_lists, layers, stored
+from knode.runtime.tracer.files import devices, rights
+from knode.runtime.tracer.filesystem import access_lists, layers, pinned, stored
 from knode.runtime.tracer.filesystem.layers import UNKNOWN_ID, OwnerNote
 from knode.runtime.tracer.filesystem.nodes import Node
 from knode.runtime.tracer.threads import PodThread
 from knode.runtime.tracer.user import CAP_CHOWN, CAP_SETFCAP
 
-_DEVICES = frozenset((stat.S_IFCHR, stat.S_IFBLK))
 _TIMES = struct.Struct('4q')
 _PLAIN_ACL = struct.Struct('<4x2xH4x2xH4x2xH4x')
 """An access control list that says no more than a mode. `cp -p` sets modes by it."""
@@ -60,7 +59,7 @@ def _opened(t: PodThread) -> Node:
 
 
 def _chmod(t: PodThread, node: Node, mode: int) -> int:
-    if node.kind in _DEVICES:
+    if node.kind in devices.KINDS:
         return 0
     node.tree.check_writable(node)
     if node.kind == stat.S_IFLNK:
@@ -71,14 +70,14 @@ def _chmod(t: PodThread, node: Node, mode: int) -> int:
     mode &= 0o7777
     if not rights.may_set_group(t, note.gid):
         mode &= ~stat.S_ISGID
-    os.chmod(node.tree.own(node), layers.disk_mode(node.kind | mode))
+    os.chmod(pinned.file(node), layers.disk_mode(node.kind | mode))
     rights.set_note(t, node, note._replace(mode=mode))
     return 0
 
 
 def _chown(t: PodThread, node: Node, at: int) -> int:
     """Note a new owner. at: the position of the user's id, which the group's follows."""
-    if node.kind in _DEVICES:
+    if node.kind in devices.KINDS:
         return 0
     node.tree.check_writable(node)
     if not t.container.owners:
@@ -90,7 +89,7 @@ def _chown(t: PodThread, node: Node, at: int) -> int:
     mode = old.mode if node.kind == stat.S_IFDIR else rights.without_set_ids(t, old)
     if mode != old.mode and not rights.owns(t, node):
         return -errno.EPERM
-    os.chown(node.tree.own(node), -1, -1, follow_symlinks=node.kind != stat.S_IFLNK)  # for its time of change
+    os.chown(pinned.file(node), -1, -1, follow_symlinks=node.kind != stat.S_IFLNK)  # for its time of change
     if node.kind == stat.S_IFREG and node.attribute(layers.CAPABILITY):
         os.removexattr(node.host, layers.CAPABILITY)
     if uid != UNCHANGED_ID and old.gid == UNKNOWN_ID:  # a file with a known owner needs a group too
@@ -130,7 +129,7 @@ def _set_times(t: PodThread, at: int) -> int:
     node = _opened(t) if at and not t.arguments[at] else t.existing(at, flags)  # futimens passes no path
     times = _times(t, t.arguments[at + 1]) if t.arguments[at + 1] else None
     nanoseconds = set(_TIMES.unpack(times)[1::2]) if times else {_UTIME_NOW}
-    if node.kind in _DEVICES or nanoseconds == {_UTIME_OMIT}:
+    if node.kind in devices.KINDS or nanoseconds == {_UTIME_OMIT}:
         return 0
     node.tree.check_writable(node)
     if not rights.owns(t, node):
@@ -138,7 +137,7 @@ def _set_times(t: PodThread, at: int) -> int:
             return -errno.EPERM
         rights.check(t, node, os.W_OK)
     flags = AT_SYMLINK_NOFOLLOW if node.kind == stat.S_IFLNK else 0
-    return system.call('utimensat', AT_FDCWD, node.tree.own(node), times, flags)
+    return system.call('utimensat', AT_FDCWD, pinned.file(node), times, flags)
 
 
 def _attribute(t: PodThread) -> str:
@@ -157,14 +156,14 @@ def _changeable(t: PodThread, node: Node, name: str) -> bytes:
     if name == layers.CAPABILITY:
         if not t.user.effective & CAP_SETFCAP:
             raise failure(errno.EPERM)
-        return node.tree.own(node)
+        return pinned.file(node)
     is_of_user = name.startswith('user.')
     is_sticky = node.kind == stat.S_IFDIR and rights.note_of(t, node).mode & stat.S_ISVTX
     if (is_sticky or not is_of_user) and not rights.owns(t, node):
         raise failure(errno.EPERM)
     if is_of_user:
         rights.check(t, node, os.W_OK)
-    return node.tree.own(node)
+    return pinned.file(node)
 
 
 def setxattr(t: PodThread) -> int:
@@ -187,7 +186,7 @@ def _set_access_list(t: PodThread, node: Node, value: bytes) -> int:
         return _chmod(t, node, other_bits | owner << 6 | group << 3 | others)
     os.setxattr(_changeable(t, node, access_lists.ACCESS), access_lists.ACCESS, value)
     mode = other_bits | node.status().st_mode & 0o777
-    os.chmod(node.host, layers.disk_mode(node.kind | mode))  # the tracer must be able to read the note
+    os.chmod(pinned.file(node), layers.disk_mode(node.kind | mode))  # the tracer must be able to read the note
     return _chmod(t, node, mode)
 
 

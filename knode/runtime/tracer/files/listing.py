@@ -51,7 +51,7 @@ def _list(t: PodThread, fd: int, directory: Node) -> Steps:
     offset = yield from _offset(t, fd)
     if offset == _END:
         return 0
-    if offset and not _FIRST <= offset < _END:
+    if offset and not _FIRST <= offset < _END and not directory.tree.hides_entries:
         return (yield PROCEED)
     rows = t.listings.pop((fd, offset), None) or _rows(t, directory)
     data = bytearray()

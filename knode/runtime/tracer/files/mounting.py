@@ -7,8 +7,9 @@ import contextlib
 import errno
 import gc
 import os
-from collections.abc import Iterator, Sequence
-from stat import S_IFDIR, S_IFLNK
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from stat import S_IFDIR, S_IFLNK, S_ISDIR
 
 from kcore.tracing.system import FILE_TYPE_MASK, failure
 from knode.node.linux.dev import DEFAULT_DEVICES, DEV_LINKS
@@ -20,14 +21,28 @@ from knode.runtime.tracer.filesystem.machine import MachineOverlay
 from knode.runtime.tracer.filesystem.nodes import Node, Tree
 from knode.runtime.tracer.filesystem.notes import NotedTree
 from knode.runtime.tracer.filesystem.overlay import Overlay
+from knode.runtime.tracer.filesystem.terminals import PTS, Pts
 from knode.runtime.tracer.filesystem.view import LINKS_MAX, View
 from knode.runtime.tracer.filesystem.volumes import Volume
 from knode.runtime.tracer.settings import Mount
 from knode.runtime.tracer.threads import PodThread
 
+_SHM = '/dev/shm'  # noqa: S108 — a mount path
+_PROCESS = re.compile(rb'^/\d+(/task/\d+)?')
+"""The start of a path in /proc that describes a process."""
+
 
 def _real(path: str) -> bytes:
     return os.fsencode(os.path.realpath(path))
+
+
+def _is_below(path: str, directory: str) -> bool:
+    return f'{path}/'.startswith(f'{directory}/')
+
+
+def _is_of_dev(mount: Mount) -> bool:
+    """Whether a mount shows a part of the machine's /dev that was not given to the container."""
+    return _is_below(mount.source, '/dev') and not _is_below(mount.source, _SHM) and not mount.is_device
 
 
 class Mounting:
@@ -38,6 +53,7 @@ class Mounting:
         self._container = t.container
         self._count = 0
         self._volumes: set[Tree] = set()
+        self._hides_machine = t.container.is_confined and t.container.settings.private_node
 
     def run(self) -> None:
         """Give the container its view. Raises OSError with a text for people."""
@@ -55,13 +71,15 @@ class Mounting:
         self._view = self._container.view = self._t.view = View(root)
         self._view.add_mount(root)
         self._attach(Node(Proc(self._container.pod.threads), None, b'', b'/proc', S_IFDIR), b'/proc')
-        for mount in (*ours, *sorted(settings.mounts, key=lambda mount: os.path.normpath(mount.target).count('/'))):
+        asked = [mount for given in settings.mounts for mount in self._of_node(given)]
+        for mount in (*ours, *sorted(asked, key=lambda mount: os.path.normpath(mount.target).count('/'))):
             try:
                 self._mount(mount)
             except OSError as e:
                 why = str(e.strerror)
                 raise OSError(e.errno, f'mount path "{mount.target}": {why[0].lower()}{why[1:]}') from e
         self._generate(INTERFACES)
+        self._container.trees = {mount.tree for mount in self._view.mounts}
         if isinstance(root.tree, Overlay):
             root.tree.writable = [self._directory(os.fsencode(path)).path + b'/' for path in settings.writable]
 
@@ -103,15 +121,32 @@ class Mounting:
         return path
 
     def _system(self) -> Iterator[Mount]:
+        yield from self._dev('/dev', read_only=False)
+        yield Mount(os.fsdecode(self._container.pod.directory + b'/shm'), _SHM, no_exec=True)
+        if os.path.exists('/sys'):
+            yield Mount('/sys', '/sys', read_only=True)
+
+    def _dev(self, target: str, *, read_only: bool) -> Iterator[Mount]:
+        """The mounts of a new /dev."""
         dev = os.fsdecode(self._new_directory())
-        for name, target in DEV_LINKS.items():
+        for name, link in DEV_LINKS.items():
             if name != 'ptmx':
-                os.symlink(target, f'{dev}/{name}')
-        yield Mount(dev, '/dev')
-        yield Mount(os.fsdecode(self._container.pod.directory + b'/shm'), '/dev/shm', no_exec=True)  # noqa: S108
-        for path in ('/sys', *(f'/dev/{name}' for name in (*DEFAULT_DEVICES, 'pts', 'ptmx'))):
-            if os.path.exists(path):
-                yield Mount(path, path, read_only=os.path.isdir(path))
+                os.symlink(link, f'{dev}/{name}')
+        yield Mount(dev, target, read_only)
+        for name in (*DEFAULT_DEVICES, 'pts', 'ptmx'):
+            if os.path.exists(f'/dev/{name}'):
+                yield Mount(f'/dev/{name}', f'{target}/{name}', read_only=name == 'pts')
+
+    def _of_node(self, mount: Mount) -> Iterable[Mount]:
+        """What a container gets for a mount. A private node has the machine's /dev and /sys, but must not pass them on.
+
+        The agent's user can write to files in /sys, such as the `cgroup.kill` of its own programs.
+        """
+        if not self._hides_machine or mount.layers or mount.is_device:
+            return [mount]
+        if mount.source == '/dev':
+            return self._dev(mount.target, read_only=mount.read_only)
+        return [mount._replace(read_only=True) if _is_of_dev(mount) or _is_below(mount.source, '/sys') else mount]
 
     def _overlay(self, layers: Sequence[str], upper: bytes) -> Overlay:
         return Overlay([_real(layer) for layer in layers], upper, self._container.notes)
@@ -120,12 +155,24 @@ class Mounting:
         if mount.layers:
             return self._image_volume(mount)
         host = _real(mount.source)
+        if host == PTS and self._container.is_confined:
+            return Node(Pts(self._container.terminals), None, b'', host, S_IFDIR)
+        if self._hides_machine and _is_below(mount.source, '/proc'):
+            return self._in_own_proc(os.fsencode(mount.source).removeprefix(b'/proc'))
         if mount.descriptor < 0:
             return self._top(mount, host, os.stat(host))
         fd = os.open(f'/proc/{self._t.tid}/fd/{mount.descriptor}', os.O_PATH)
         node = self._top(mount, host, os.fstat(fd))
         node.anchor = Source(fd, self._view.source_moved)
         node.anchor.update(node)
+        return node
+
+    def _in_own_proc(self, path: bytes) -> Node:
+        """A new mount of a part of the container's /proc. Its process 1 stands for any process that the path names."""
+        top = Node(Proc(self._container.pod.threads), None, b'', b'/proc', S_IFDIR)
+        node = self._view.walk(self._t, top, _PROCESS.sub(b'/1', path), False)
+        if node.tree is not top.tree or node.kind in {0, S_IFLNK}:
+            raise failure(errno.ENOENT)
         return node
 
     def _top(self, mount: Mount, host: bytes, found: os.stat_result) -> Node:
@@ -138,6 +185,9 @@ class Mounting:
             tree = NotedTree(self._container.notes, read_only=mount.read_only)
         else:
             tree = Volume(mount, self._container.pod.volume_notes, found)
+            tree.is_for_listing = self._hides_machine and _is_of_dev(mount)
+            if tree.is_for_listing and S_ISDIR(found.st_mode) and found.st_dev != os.stat('/dev').st_dev:
+                raise OSError(errno.EPERM, "the machine's file systems in /dev are only for privileged containers")
         return Node(tree, None, b'', host, found.st_mode & FILE_TYPE_MASK)
 
     def _image_volume(self, mount: Mount) -> Node:

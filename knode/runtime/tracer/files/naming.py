@@ -12,6 +12,7 @@ from kcore.tracing import system
 from kcore.tracing.answers import Answer
 from kcore.tracing.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, FILE_TYPE_MASK, failure
 from knode.runtime.tracer.files import rights
+from knode.runtime.tracer.filesystem import pinned
 from knode.runtime.tracer.filesystem.layers import disk_mode
 from knode.runtime.tracer.filesystem.nodes import Nameless, Node, Tree
 from knode.runtime.tracer.filesystem.stored import is_special
@@ -57,7 +58,7 @@ def _mkdir(t: PodThread, at: int) -> int:
     node = _free(t, at, directory=True)
     rights.check_entry(t, node)
     mode = rights.new_mode(t, node.parent, t.arguments[at + 1] & 0o1777)
-    os.mkdir(node.tree.own(node), disk_mode(stat.S_IFDIR | mode))
+    os.mkdir(pinned.entry(node), disk_mode(stat.S_IFDIR | mode))
     rights.created(t, node, mode)
     return 0
 
@@ -70,7 +71,7 @@ def _mknod(t: PodThread, at: int) -> int:
         t.container.report('mknod')
         return -errno.EPERM
     mode = rights.new_mode(t, node.parent, t.arguments[at + 1])
-    os.mknod(node.tree.own(node), kind | disk_mode(mode))
+    os.mknod(pinned.entry(node), kind | disk_mode(mode))
     rights.created(t, node, mode)
     return 0
 
@@ -78,7 +79,7 @@ def _mknod(t: PodThread, at: int) -> int:
 def _symlink(t: PodThread, at: int) -> int:
     node = _free(t, at)
     rights.check_entry(t, node)
-    os.symlink(t.text(0), node.tree.own(node))
+    os.symlink(t.text(0), pinned.entry(node))
     rights.created(t, node, 0o777)
     return 0
 
@@ -100,8 +101,8 @@ def _link(t: PodThread, source_at: int, target_at: int, flags: int) -> int:
         return -errno.EPERM
     source.tree.check_writable(source)
     note = rights.note_of(t, source)
-    follow = _AT_SYMLINK_FOLLOW if unnamed else 0
-    system.call('linkat', AT_FDCWD, source.tree.own(source), AT_FDCWD, target.tree.own(target), follow)
+    existing = pinned.found(source) if unnamed else pinned.entry(source)
+    system.call('linkat', AT_FDCWD, existing, AT_FDCWD, pinned.entry(target), _AT_SYMLINK_FOLLOW if unnamed else 0)
     target.kind = source.kind
     target.tree.added(target, target.status())
     if unnamed or is_special(source.kind):
@@ -141,7 +142,7 @@ def _remove(t: PodThread, at: int, flags: int) -> int:
     if node.is_mount:
         return -errno.EBUSY
     found = None if node.shared else node.status()
-    node.tree.remove(node)
+    node.tree.remove(node, node.host if node.shared else pinned.entry(node))
     _drop_name(node.tree, node.host, found)
     return 0
 
@@ -182,14 +183,14 @@ def _move(t: PodThread, source: Node, target: Node, flags: int) -> None:
     tree.check_move(source, target, exchange=exchange)
     tree.own(source)
     if target.shared and not exchange:
-        tree.remove(target)
+        tree.remove(target, target.host)
     replaced = target.status() if target.kind and not exchange else None
     old = source.host
     new = tree.own(target)
     moves = [(source, new), (target, old)] if exchange else [(source, new)]
     # In a volume, the note of a special file is tied to its name.
     tied = [(node.host, to, node.status(), rights.note_of(t, node)) for node, to in moves if is_special(node.kind)]
-    system.call('renameat2', AT_FDCWD, old, AT_FDCWD, new, flags)
+    system.call('renameat2', AT_FDCWD, pinned.entry(source), AT_FDCWD, pinned.entry(target), flags)
     tree.moved(source, target, exchange=exchange)
     _drop_name(tree, new, replaced)
     for before, _, found, _ in tied:

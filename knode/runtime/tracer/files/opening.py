@@ -6,20 +6,19 @@ import os
 import struct
 from stat import S_IFDIR, S_IFIFO, S_IFLNK, S_IFREG
 
-from kcore import linux
 from kcore.tracing.answers import PROCEED, RESTART_CALL, Answer, InjectedCall, Steps, WithPath
-from kcore.tracing.system import AT_FDCWD, failure
+from kcore.tracing.system import AT_FDCWD, O_PATH, failure
 from knode.node.linux import host
-from knode.runtime.tracer.files import readers, rights
-from knode.runtime.tracer.filesystem import restricted
+from knode.runtime.tracer.files import devices, handing, readers, rights
+from knode.runtime.tracer.filesystem import pinned, restricted
 from knode.runtime.tracer.filesystem.layers import disk_mode
 from knode.runtime.tracer.filesystem.nodes import Nameless, Node
 from knode.runtime.tracer.filesystem.overlay import Overlay
+from knode.runtime.tracer.held import Held
 from knode.runtime.tracer.threads import PodThread
 from knode.runtime.tracer.user import CAP_SYS_CHROOT
 
 _O_NOATIME = 0o1000000
-_O_PATH = 0o10000000
 _O_TMPFILE = 0o20000000
 _NEW = os.O_CREAT | os.O_EXCL
 _CHANGING = os.O_ACCMODE | os.O_CREAT | os.O_TRUNC
@@ -27,11 +26,14 @@ _RIGHTS = (os.R_OK, os.W_OK, os.R_OK | os.W_OK, os.R_OK | os.W_OK)
 """The rights that each value of O_ACCMODE needs."""
 _ALL_FLAGS = 0o37777703
 """The flags of open(2), which are the kernel's VALID_OPEN_FLAGS."""
-_PATH_FLAGS = _O_PATH | os.O_NOFOLLOW | os.O_DIRECTORY | os.O_CLOEXEC
+_PATH_FLAGS = O_PATH | os.O_NOFOLLOW | os.O_DIRECTORY | os.O_CLOEXEC
 """The flags that count together with O_PATH."""
 _HOW = struct.Struct('3Q')
 """struct open_how: the flags, the mode, and the restrictions of the lookup."""
 _IN_DONT_FOLLOW = 0x2000000
+_MFD_CLOEXEC = 1
+_MADE_UP = b'proc'
+"""The name of the files in memory that the tracer fills."""
 
 
 def open_(t: PodThread) -> Answer:
@@ -51,7 +53,7 @@ def creat(t: PodThread) -> Answer:
 def openat2(t: PodThread) -> Answer:
     """Unlike the older calls, this one refuses flags that are unknown or have no effect. Source: openat2(2)."""
     flags, mode, resolve = _read_how(t)
-    allowed_flags = _PATH_FLAGS if flags & _O_PATH else _ALL_FLAGS
+    allowed_flags = _PATH_FLAGS if flags & O_PATH else _ALL_FLAGS
     allowed_mode = 0o7777 if flags & (os.O_CREAT | _O_TMPFILE) else 0
     if flags & ~allowed_flags or mode & ~allowed_mode or resolve & ~restricted.ALL:
         return -errno.EINVAL
@@ -77,7 +79,7 @@ def _read_how(t: PodThread) -> tuple[int, ...]:
 
 def _open(t: PodThread, at: int, flags: int, mode: int, resolve: int = 0) -> Answer:
     view = restricted.RestrictedView(t.view, resolve) if resolve else t.view
-    if flags & _O_PATH:  # the kernel then ignores the flags that would change the file
+    if flags & O_PATH:  # the kernel then ignores the flags that would change the file
         flags &= _PATH_FLAGS
     path = t.text(at)
     if flags & os.O_CREAT and path.endswith(b'/') and os.path.basename(path.rstrip(b'/')) not in {b'', b'.', b'..'}:
@@ -92,7 +94,7 @@ def _open(t: PodThread, at: int, flags: int, mode: int, resolve: int = 0) -> Ans
         return -errno.ENOENT
     if node.kind == S_IFDIR:
         t.view.remember(node)
-    if not flags & _O_PATH:
+    if not flags & O_PATH:
         rights.check(t, node, os.R_OK)
         if flags & _O_NOATIME and not rights.owns(t, node):
             return -errno.EPERM
@@ -103,21 +105,21 @@ def _open(t: PodThread, at: int, flags: int, mode: int, resolve: int = 0) -> Ans
             readers.follow_copy(t, node)
         elif (content := node.tree.content(t, node)) is not None:
             return _open_text(t, content, flags)
-    # A pipe of the image is copied even for reading, or it would connect all pods of that image.
-    return _proceed(t, at, node.tree.own(node) if node.kind == S_IFIFO else node.host, flags)
+    if node.kind == S_IFIFO:  # one of the image is copied even for reading, or it would connect all pods of that image
+        node.tree.own(node)
+    return _proceed(t, at, node, flags)
 
 
-def _proceed(t: PodThread, at: int, path: bytes, flags: int, mode: int = 0) -> Answer:
-    """Let the kernel open a path of the machine, by the thread's own call if that is possible."""
-    if t.call == 'openat2':  # its restrictions do not fit that path, and the machine may lack the call
-        return _inject(t, path, flags, mode)
+def _proceed(t: PodThread, at: int, node: Node, flags: int, mode: int = 0) -> Answer:
+    """Let the kernel open a file of the machine, by the thread's own call if that is possible."""
+    if node.kind in devices.KINDS and t.container.is_confined and not flags & O_PATH and not devices.is_allowed(node):
+        return devices.open_terminal(t, node, flags)
+    # The restrictions of openat2 do not fit the machine's path, and the machine may lack the call.
+    if t.call == 'openat2' or handing.needs_tracer(t, node, flags):
+        return handing.open_file(t, node, flags, mode)
     if flags != t.arguments[at + 1] and t.call != 'creat':
         t.change(at + 1, flags)
-    return WithPath(at, path)
-
-
-def _inject(t: PodThread, path: bytes, flags: int, mode: int = 0) -> Steps:
-    return (yield InjectedCall('openat', AT_FDCWD, t.put(path + b'\0'), flags, mode))
+    return WithPath(at, node.host)
 
 
 def _open_to_change(t: PodThread, at: int, node: Node, flags: int, mode: int) -> Answer:
@@ -143,7 +145,7 @@ def _open_to_change(t: PodThread, at: int, node: Node, flags: int, mode: int) ->
     readers.follow_copy(t, node)
     if flags & os.O_CREAT and node.tree.remembers:
         return _open_created(t, node, flags)
-    return _proceed(t, at, node.host, flags, mode)
+    return _proceed(t, at, node, flags, mode)
 
 
 def _create(t: PodThread, at: int, node: Node, flags: int, mode: int) -> Answer:
@@ -153,9 +155,9 @@ def _create(t: PodThread, at: int, node: Node, flags: int, mode: int) -> Answer:
     rights.check_entry(t, node)
     mode = rights.new_mode(t, node.parent, mode)
     if not (node.tree.remembers or t.container.owners) and disk_mode(mode) == mode:
-        return _proceed(t, at, node.host, flags, mode)
+        return _proceed(t, at, node, flags, mode)
     try:
-        fd = os.open(node.tree.own(node), _NEW, disk_mode(mode))
+        fd = os.open(pinned.entry(node), _NEW, disk_mode(mode))
     except FileExistsError:
         if flags & os.O_EXCL:
             raise
@@ -165,35 +167,40 @@ def _create(t: PodThread, at: int, node: Node, flags: int, mode: int) -> Answer:
         rights.created(t, node, mode, found)
         flags &= ~os.O_TRUNC  # ext4 writes a file out when it is closed after a truncation
         if flags & os.O_EXCL:
-            return _proceed(t, at, node.host, flags & ~_NEW)
+            return _proceed(t, at, node, flags & ~_NEW)
     return _open_created(t, node, flags)
 
 
 def _open_created(t: PodThread, node: Node, flags: int) -> Steps:
     """Open a file without letting the kernel create it, since another thread may remove it meanwhile."""
     path = node.host
-    result = yield from _inject(t, path, flags & ~_NEW)
-    gone = not node.kind or node.host != path or not node.tree.remembers
-    return RESTART_CALL if result == -errno.ENOENT and gone else result
+    try:
+        return (yield from handing.open_file(t, node, flags & ~_NEW))
+    except FileNotFoundError:
+        is_gone = not node.kind or node.host != path or not node.tree.remembers
+        return RESTART_CALL if is_gone else -errno.ENOENT
 
 
 def _open_unnamed(t: PodThread, directory: Node, flags: int, mode: int) -> Steps:
     directory.tree.check_writable(directory)
     rights.check(t, directory, os.W_OK | os.X_OK)
     mode = rights.new_mode(t, directory, mode)
-    fd = yield from _inject(t, directory.tree.own(directory), flags, disk_mode(mode))
-    if fd >= 0:
-        link = b'/proc/%d/fd/%d' % (t.tid, fd)
-        rights.note_new(t, directory, link, os.stat(link), mode)
+    directory.tree.own(directory)
+    fd = yield from handing.open_file(t, directory, flags, disk_mode(mode))
+    link = handing.path_of(t, fd)
+    rights.note_new(t, directory, link, os.stat(link), mode)
     return fd
 
 
 def _open_text(t: PodThread, content: bytes, flags: int) -> Steps:
     """Open a file that the tracer makes up, such as /proc/mounts."""
-    with open(linux.memory_file('proc'), 'wb', buffering=0) as file:
-        host.write_all(file.fileno(), content)
-        held = t.container.pod.lender.lend(os.dup(file.fileno()))
-    return (yield from _inject(t, held.path, flags & ~os.O_NOFOLLOW))  # that path is a link
+    closing = _MFD_CLOEXEC if flags & os.O_CLOEXEC else 0
+    fd = yield from handing.call('memfd_create', t.put(_MADE_UP + b'\0'), closing)
+    made = pinned.hold(handing.path_of(t, fd))
+    if os.readlink(made.link).startswith(b'/memfd:' + _MADE_UP):  # another thread can replace the descriptor
+        writing = Held(os.open(made.link, os.O_WRONLY))
+        host.write_all(writing.fd, content)
+    return fd
 
 
 def chdir(t: PodThread) -> Steps:
@@ -251,7 +258,17 @@ def inotify_add_watch(t: PodThread) -> Answer:
     rights.check(t, node, os.R_OK)
     if isinstance(node.tree, Overlay):
         node.tree.prepare_watch(node)
-    return WithPath(1, node.host)
+    return _watch_removed(t, node) if node.host.startswith(t.container.pod.descriptors) else WithPath(1, node.host)
+
+
+def _watch_removed(t: PodThread, node: Node) -> Steps:
+    """Watch the removed source of a mount, to which only a descriptor leads."""
+    fd = yield from handing.open_file(t, node, O_PATH | os.O_CLOEXEC)
+    t.change_text(1, handing.path_of(t, fd))
+    t.change(2, t.arguments[2] & ~_IN_DONT_FOLLOW)
+    result = yield PROCEED
+    yield InjectedCall('close', fd)
+    return result
 
 
 def umask(t: PodThread) -> Answer:

@@ -24,12 +24,17 @@ _MAPPED_PATH = re.compile(rb'(?<= )/.*')
 _SPECIAL = re.compile(rb'[ \t\n\\]')
 _PRIVATE = frozenset((b'auxv', b'environ', b'maps', b'mem', b'smaps', b'smaps_rollup'))
 """The files of a process that are as closed to other users as its links."""
+_OF_MOUNTS = frozenset((b'mountinfo', b'mounts'))
+_OF_KEYS = frozenset((b'/proc/keys', b'/proc/key-users'))
+"""These describe the keyrings of the agent's user."""
 _CORRECTED = {b'stat': process_status.stat, b'status': process_status.status}
 _OF_PAUSE = {b'cmdline': b'/%s\0' % process_status.PAUSE, b'comm': process_status.PAUSE + b'\n', b'environ': b''}
 
 
 class Proc(Tree):
     """A mount of /proc. If it is `whole` it shows all processes, as a volume of the machine's /proc does."""
+
+    hides_entries = True
 
     def __init__(self, threads: dict[int, PodThread], *, whole: bool = False) -> None:
         super().__init__(read_only=True)
@@ -97,6 +102,8 @@ class Proc(Tree):
             if not program:
                 raise failure(errno.ENOENT)
             return owner.view.behind(owner, program.held.link) if program.held else program.node
+        if owner and name != b'cwd':
+            t.check_inspection(owner.tid)
         owner = owner or t
         return owner.view.behind(owner, node.host, owner.process.cwd if name == b'cwd' else None)
 
@@ -111,17 +118,23 @@ class Proc(Tree):
         t = self._threads[t.tid]
         if node.host == b'/proc/sys/kernel/hostname' and t.container.hostname:
             return t.container.hostname + b'\n'
+        if node.host in _OF_KEYS and t.container.is_confined:
+            return b''
         owner, name = _owner(t, node)
         if owner and name in _PRIVATE:
             _check_inspection(t, owner)
         if owner and name in _TEXTS:
             return _TEXTS[name](owner)
+        if name in _OF_MOUNTS and t.container.is_confined and _is_of_pause(t, node):  # the shim has the machine's
+            return _TEXTS[name](t)
+        if owner and name == b'io' and not t.is_in_domain(owner.tid):  # the kernel checks the reader at each read
+            return host.read_file(os.fsdecode(node.host))
         reader = t.container if t.container.pids.has_init and not self._whole else None
         if name in _CORRECTED and (reader or (owner and name == b'status')):
             return _CORRECTED[name](host.read_file(os.fsdecode(node.host)), reader, owner)
         if reader and name in _OF_PAUSE and _is_of_pause(t, node):
             return _OF_PAUSE[name]
-        path = b'/proc/' + name if owner and name.startswith(b'net/') else node.host  # /proc/net is a link to there
+        path = b'/proc/' + name if name.startswith(b'net/') else node.host  # /proc/net is a link to there
         generate = t.container.pod.generated.get(path)
         return generate(t) if generate else None
 

@@ -11,11 +11,11 @@ from collections import defaultdict
 from stat import S_IFREG
 
 from kcore.tracing.answers import InjectedCall, Steps
-from kcore.tracing.system import AT_FDCWD, failure
+from kcore.tracing.system import failure
 from kcore.tracing.thread import InjectedSequence
-from knode.runtime.tracer.files import locks
+from knode.runtime.tracer.files import handing, locks
 from knode.runtime.tracer.filesystem.nodes import Node
-from knode.runtime.tracer.lending import Held
+from knode.runtime.tracer.held import Held
 from knode.runtime.tracer.threads import PodThread
 
 
@@ -95,18 +95,18 @@ def _move(t: PodThread, fd: int, locked: dict[locks.Lock, Held]) -> Steps:
     node = t.view.opened(t, fd)
     if node.kind != S_IFREG or not node.tree.remembers:
         return 0
-    copy = t.container.pod.lender.lend(os.open(node.host, os.O_RDONLY))  # the writer may rename or remove it
-    flags = yield from locks.call('fcntl', fd, fcntl.F_GETFL)
+    copy = Held(os.open(node.host, os.O_PATH))  # the writer may rename or remove it
+    flags = yield from handing.call('fcntl', fd, fcntl.F_GETFL)
     if flags & (os.O_ACCMODE | os.O_PATH):
         return 0
-    closes_at_exec = yield from locks.call('fcntl', fd, fcntl.F_GETFD)
-    offset = yield from locks.call('lseek', fd, 0, os.SEEK_CUR)
+    closes_at_exec = yield from handing.call('fcntl', fd, fcntl.F_GETFD)
+    offset = yield from handing.call('lseek', fd, 0, os.SEEK_CUR)
     t.used = 0  # the path of the previous descriptor is no longer needed
     lock = locks.held_by(t, fd) if locked else None
     if lock and lock in locked:
-        new = yield from locks.hand_over(t, locked[lock])
+        new = yield from handing.hand_over(t, locked[lock])
     else:
-        new = yield from locks.call('openat', AT_FDCWD, t.put(copy.path + b'\0'), flags & ~os.O_NOFOLLOW)
+        new = yield from handing.open_by_tracer(t, copy.link, flags)
     result = yield InjectedCall('lseek', new, offset, os.SEEK_SET)
     if result >= 0:
         result = yield InjectedCall('dup3', new, fd, os.O_CLOEXEC if closes_at_exec else 0)

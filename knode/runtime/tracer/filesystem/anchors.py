@@ -18,21 +18,21 @@ class Source:
         """Take over a descriptor of the source. moved: called after the source has got another path."""
         self._fd = fd
         self._moved = moved
-        self._link = b'/proc/%d/fd/%d' % (os.getpid(), fd)
+        self.link = b'/proc/%d/fd/%d' % (os.getpid(), fd)
         self._reported = b''
         self.path = b''
         """The path by which /proc names the open files of this mount."""
 
     def update(self, node: Node) -> bool:
-        reported = os.readlink(self._link)
+        reported = os.readlink(self.link)
         if reported == self._reported:
             return True
         self._reported = reported
         if self._is_at(reported):
             node.host = self.path = reported
         else:  # it is removed or unmounted, and only the descriptor leads to it
-            node.host = self._link + b'/.' if node.kind == S_IFDIR else self._link
-            self.path = reported if reported.endswith(b' (deleted)') else self._link
+            node.host = self.link + b'/.' if node.kind == S_IFDIR else self.link
+            self.path = reported if reported.endswith(b' (deleted)') else self.link
         self._moved()
         return True
 

@@ -137,6 +137,12 @@ class Tree:
     """Whether its shared files are the machine's. Unlike an image's, they can change, and be closed to the user."""
     has_data = False
     """Whether pods keep their own files in it, so that each of these should have an owner."""
+    has_devices = False
+    """Whether a confined container may open every device file in it."""
+    is_for_listing = False
+    """Whether it is a directory of the machine's device files, which a confined container may only look at."""
+    hides_entries = False
+    """Whether the machine's directories have entries of which a container must not learn."""
 
     def __init__(self, *, read_only: bool) -> None:
         self.read_only = read_only
@@ -188,10 +194,11 @@ class Tree:
     def added(self, node: Node, found: os.stat_result) -> None:
         """Record that a file has been created at the path that `own` gave."""
 
-    def remove(self, node: Node) -> None:
+    def remove(self, node: Node, path: bytes) -> None:
+        """Remove a name. path: one that leads to its `host`."""
         if node.children:
             raise failure(errno.ENOTEMPTY)
-        (os.rmdir if node.kind == S_IFDIR else os.unlink)(node.host)
+        (os.rmdir if node.kind == S_IFDIR else os.unlink)(path)
 
     def check_move(self, source: Node, target: Node, *, exchange: bool) -> None:
         if source.children or target.children:

@@ -212,14 +212,14 @@ class Overlay(NotedTree):
         node.inode = self._notes.origins.get(key(found), key(found))[1]
         self.children(node.parent)[node.name] = node
 
-    def remove(self, node: Node) -> None:
+    def remove(self, node: Node, path: bytes) -> None:
         if node.kind == S_IFDIR and self.has_entries(node):
             raise failure(errno.ENOTEMPTY)
         if node.shared:
             self._remove_shared(node)
             self.copied[node.host] = None
         else:
-            super().remove(node)
+            super().remove(node, path)
         self.children(node.parent).pop(node.name, None)
         node.kind = 0
 

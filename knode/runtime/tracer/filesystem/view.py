@@ -17,7 +17,7 @@ from knode.runtime.tracer.filesystem.streams import STREAMS
 LINKS_MAX = 40
 _SLASH = ord('/')
 _RECENT_MAX = 4096
-_NAMELESS_SHARED = Nameless(read_only=True)
+_UNCHANGEABLE = Nameless(read_only=True)
 
 
 class View:
@@ -162,11 +162,18 @@ class View:
         node = self._named(t, host, likely)
         if node and node.kind:
             return node
-        shared = any(host in overlay.copied for overlay in self.overlays)
+        is_own = self._may_be_own(host) and not any(host in overlay.copied for overlay in self.overlays)
         kind = os.stat(link).st_mode & FILE_TYPE_MASK
         if kind in {0, S_IFLNK}:  # `link` has to be followed
             kind = S_IFREG
-        return Node(_NAMELESS_SHARED if shared else STREAMS, None, host, link, kind)
+        return Node(STREAMS if is_own else _UNCHANGEABLE, None, host, link, kind)
+
+    def _may_be_own(self, host: bytes) -> bool:
+        """Whether an open file without a name can be the container's. With O_PATH, a race can open any other."""
+        if not host.startswith(b'/') or host.startswith(b'/memfd:'):
+            return True
+        mount, _ = self._split(host)
+        return mount is not None and (mount.tree.remembers or not mount.tree.read_only)
 
     def _named(self, t: Caller, host: bytes, likely: Node | None) -> Node | None:
         """The node of a path of the machine. If several mounts show it, that of `likely` is preferred."""

@@ -29,6 +29,7 @@ class Volume(Tree):
     def __init__(self, mount: Mount, notes: VolumeNotes, top: os.stat_result) -> None:
         super().__init__(read_only=mount.read_only)
         self.has_data = mount.has_data
+        self.has_devices = mount.is_device
         self._notes = notes
         self._top = key(top)
         self._source = os.fsencode(mount.source)

@@ -72,6 +72,12 @@ def row(call: str, *arguments: int) -> bytes:
     return ROW.pack(SYSCALL_NUMBERS[call], *arguments, *[0] * (6 - len(arguments)))
 
 
+def with_descriptor(rows: bytes, fd: int) -> bytes:
+    """The rows of a binary for a file that the process has open already."""
+    calls = ROW.iter_unpack(rows)
+    return b''.join(ROW.pack(*(fd if value == OPENED else value for value in call)) for call in calls)
+
+
 def read(fd: int, base: int) -> Script | Binary:
     """Read a program. One that is position-independent is to be mapped at `base`. Raises OSError."""
     start = os.pread(fd, _FIRST_LINE_BYTES, 0)

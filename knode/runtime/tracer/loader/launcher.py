@@ -106,10 +106,10 @@ _HEADERS_BYTES = 256
 _LOAD = machine_code(ARM_LOAD if AARCH64 else X86_LOAD)
 _RESTORE = b'' if AARCH64 else machine_code(X86_RESTORE)
 _CODE = _LOAD if AARCH64 else _LOAD + machine_code(X86_SERIES) + _RESTORE
-_ENTRY = CODE + _HEADERS_BYTES
-FREE_CALL = _ENTRY + _LOAD.index(machine_code('010000d4 svc 0' if AARCH64 else '0f05 syscall'))
+ENTRY = CODE + _HEADERS_BYTES
+FREE_CALL = ENTRY + _LOAD.index(machine_code('010000d4 svc 0' if AARCH64 else '0f05 syscall'))
 """The address of an instruction whose calls the filter does not stop."""
-RESTORING = range(_ENTRY + len(_CODE) - len(_RESTORE), _ENTRY + len(_CODE))
+RESTORING = range(ENTRY + len(_CODE) - len(_RESTORE), ENTRY + len(_CODE))
 """The addresses of the code that `kcore.tracing.stops` lets changed calls return through."""
 FREE_CALLS = (FREE_CALL,) if AARCH64 else (FREE_CALL, RESTORING.start + SERIES_CALL)
 """All instructions whose calls the filter does not stop."""
@@ -128,7 +128,7 @@ def content() -> bytes:
         e_type=ET_EXEC,
         e_machine=MACHINE,
         e_version=_EV_CURRENT,
-        e_entry=_ENTRY,
+        e_entry=ENTRY,
         e_phoff=ELF_HEADER.size,
         e_phentsize=SEGMENT.size,
         e_phnum=len(segments),

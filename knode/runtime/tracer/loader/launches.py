@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from knode.runtime.tracer.filesystem.nodes import Node
-from knode.runtime.tracer.lending import Held
+from knode.runtime.tracer.held import Held
 from knode.runtime.tracer.loader.elf import Binary
 from knode.runtime.tracer.user import User
 
@@ -25,3 +25,5 @@ class Launch(NamedTuple):
     files: list[tuple[Program, Binary]]
     """The program, and its loader if it has one."""
     user: User
+    opened: dict[Held, int]
+    """The thread's descriptor for each of those files that could be removed before the launcher runs."""

@@ -1,8 +1,9 @@
-"""The calls of System V IPC and the names of POSIX message queues. A pod lists and reaches only its own objects.
+"""The calls of System V IPC and the names of POSIX message queues. A pod reaches only its own objects, or its node's.
 
 Source: the manual pages of the calls, mq_overview(7).
 """
 
+import contextlib
 import errno
 import mmap
 import os
@@ -10,9 +11,12 @@ import struct
 from functools import partial
 from typing import NamedTuple
 
-from kcore.tracing.answers import PROCEED, Answer, Steps, WithPath
+from kcore.tracing import system
+from kcore.tracing.answers import PROCEED, Answer, Steps
 from kcore.tracing.syscalls import AARCH64
 from knode.node.linux import host
+from knode.runtime.tracer.files import handing
+from knode.runtime.tracer.held import Held
 from knode.runtime.tracer.ipc_objects import IPC_RMID, IpcObjects
 from knode.runtime.tracer.processes.ipc_namespace import (
     IPC_CREAT,
@@ -24,6 +28,7 @@ from knode.runtime.tracer.processes.ipc_namespace import (
     Permissions,
     SystemVObject,
 )
+from knode.runtime.tracer.processes.node_ipc import NodeIpc
 from knode.runtime.tracer.threads import Content, PodThread
 
 _IPC_EXCL = 0o2000
@@ -37,6 +42,7 @@ _SETALL = 17
 _SEMBUF = struct.Struct('Hhh')
 _OPERATIONS_MAX = 500
 """SEMOPM of a new namespace."""
+_QUEUE_ATTRIBUTES_BYTES = 64
 _INT = struct.Struct('i')
 _SHM_INFO = struct.Struct('i5Q')
 _SEM_INFO = struct.Struct('28si4si')
@@ -71,71 +77,105 @@ class Ipc:
     def __init__(self, objects: IpcObjects) -> None:
         self._objects = objects
         self._tables = {kind: IpcTable(kind, objects) for kind in _KINDS}
+        self._node: NodeIpc | None = None
+
+    def join(self, directory: str, pod: str) -> None:
+        """From now on, use the objects of a node in place of the pod's own. Raises OSError."""
+        self._node = self._node or NodeIpc(directory, pod)
+
+    def _table(self, kind: str) -> contextlib.AbstractContextManager[IpcTable]:
+        return self._node.table(kind) if self._node else contextlib.nullcontext(self._tables[kind])
 
     def generated(self) -> dict[bytes, Content]:
         """The files of /proc that list the objects."""
-        return {b'/proc/sysvipc/' + kind.encode(): partial(_listing, table) for kind, table in self._tables.items()}
+        return {b'/proc/sysvipc/' + kind.encode(): partial(self._list, kind) for kind in _KINDS}
+
+    def _list(self, kind: str, t: PodThread) -> bytes:
+        with self._table(kind) as table:
+            return _listing(table, t)
 
     def get(self, t: PodThread) -> Answer:
         """Find or make an object."""
         if t.container.settings.host_ipc:
             return PROCEED
-        table = self._tables[t.call[:3]]
-        key = t.integer(0)
-        size = {'shm': t.arguments[1], 'sem': t.integer(1), 'msg': 0}[table.kind]
-        flags = t.integer(1 if table.kind == 'msg' else 2)
-        if key in table.by_key:
-            table.forget_if_gone(table.by_key[key])  # the user may have removed it on the machine
-        if key not in table.by_key:
-            if key and not flags & IPC_CREAT:
-                return -errno.ENOENT
-            uid, gid = (ids.effective for ids in t.user.ids)
-            permissions = Permissions(key, uid, gid, uid, gid, flags & RIGHTS)
-            return table.create(SystemVObject(permissions, size, t.process.pid), flags)
-        if flags & IPC_CREAT and flags & _IPC_EXCL:
-            return -errno.EEXIST
-        found = table.find(table.by_key[key])
-        if not 0 <= size <= found.size:
-            return -errno.EINVAL
-        found.permissions.check(t.user, (flags >> 6 | flags >> 3 | flags) & 0o7)
-        return table.by_key[key]
+        with self._table(t.call[:3]) as table:
+            return _get(t, table)
 
     def use(self, t: PodThread) -> Answer:
         """Check a call that reads or changes the content of an object."""
         if not t.container.settings.host_ipc:
-            self._tables[t.call[:3]].find(t.integer(0)).permissions.check(t.user, _needed_rights(t))
+            with self._table(t.call[:3]) as table:
+                table.find(t.integer(0)).permissions.check(t.user, _needed_rights(t))
         return PROCEED
 
     def control(self, t: PodThread) -> Answer:
-        table = self._tables[t.call[:3]]
-        kind = _KINDS[table.kind]
-        number = t.integer(0)
-        at = 2 if table.kind == 'sem' else 1
-        command = t.integer(at)
-        address = t.arguments[at + 1]
-        if t.container.settings.host_ipc or command == _IPC_INFO:
-            return PROCEED
-        if command == kind.usage:
-            return _usage(t, table, address)
-        if command in {IPC_STAT, kind.stat, kind.stat_any}:
-            return _status(t, table, command, address)
-        found = table.find(number)
-        if table.kind == 'sem' and command not in {IPC_RMID, _IPC_SET}:
-            found.permissions.check(t.user, os.W_OK if command in {_SETVAL, _SETALL} else os.R_OK)
-            return _last_process(t) if command == _GETPID else PROCEED
-        found.permissions.check_owner(t.user)
-        if command == IPC_RMID:
-            table.remove(number)
-            return 0
-        return _set(t, table, address) if command == _IPC_SET else PROCEED
-
-    def queue(self, t: PodThread) -> Answer:
         if t.container.settings.host_ipc:
             return PROCEED
-        name = b'%08x.%s' % (t.container.pod.tag, t.text(0))
-        if t.call == 'mq_open' and t.arguments[1] & os.O_CREAT:
-            self._objects.add('mq_unlink', os.fsdecode(name))
-        return WithPath(0, name)
+        with self._table(t.call[:3]) as table:
+            return _control(t, table)
+
+    def queue(self, t: PodThread) -> Answer:
+        """Open or remove a POSIX queue. The tracer does that, because no rule of Landlock can name the queues."""
+        if t.container.settings.host_ipc:
+            return _open_queue(t, t.text(0)) if t.call == 'mq_open' and t.container.is_confined else PROCEED
+        name = b'%08x.%s' % (self._node.tag if self._node else t.container.pod.tag, t.text(0))
+        if t.call == 'mq_unlink':
+            return system.call('mq_unlink', name)
+        if t.arguments[1] & os.O_CREAT:
+            with self._node.objects() if self._node else contextlib.nullcontext(self._objects) as objects:
+                objects.add('mq_unlink', os.fsdecode(name))
+        return _open_queue(t, name)
+
+
+def _open_queue(t: PodThread, name: bytes) -> Steps:
+    _, flags, mode, address, _, _ = t.arguments
+    attributes = t.read(address, _QUEUE_ATTRIBUTES_BYTES) if address else None
+    queue = Held(system.call('mq_open', name, flags, mode & RIGHTS & ~t.process.umask, attributes))
+    return handing.hand_over(t, queue, os.O_CLOEXEC)
+
+
+def _get(t: PodThread, table: IpcTable) -> int:
+    key = t.integer(0)
+    size = {'shm': t.arguments[1], 'sem': t.integer(1), 'msg': 0}[table.kind]
+    flags = t.integer(1 if table.kind == 'msg' else 2)
+    if key in table.by_key:
+        table.forget_if_gone(table.by_key[key])  # the user may have removed it on the machine
+    if key not in table.by_key:
+        if key and not flags & IPC_CREAT:
+            return -errno.ENOENT
+        uid, gid = (ids.effective for ids in t.user.ids)
+        permissions = Permissions(key, uid, gid, uid, gid, flags & RIGHTS)
+        return table.create(SystemVObject(permissions, size, t.process.pid), flags)
+    if flags & IPC_CREAT and flags & _IPC_EXCL:
+        return -errno.EEXIST
+    found = table.find(table.by_key[key])
+    if not 0 <= size <= found.size:
+        return -errno.EINVAL
+    found.permissions.check(t.user, (flags >> 6 | flags >> 3 | flags) & 0o7)
+    return table.by_key[key]
+
+
+def _control(t: PodThread, table: IpcTable) -> Answer:
+    kind = _KINDS[table.kind]
+    number = t.integer(0)
+    at = 2 if table.kind == 'sem' else 1
+    command = t.integer(at)
+    address = t.arguments[at + 1]
+    if command == _IPC_INFO:
+        return PROCEED
+    if command == kind.usage:
+        return _usage(t, table, address)
+    if command in {IPC_STAT, kind.stat, kind.stat_any}:
+        return _status(t, table, command, address)
+    found = table.find(number)
+    if table.kind == 'sem' and command not in {IPC_RMID, _IPC_SET}:
+        found.permissions.check(t.user, os.W_OK if command in {_SETVAL, _SETALL} else os.R_OK)
+        return _last_process(t) if command == _GETPID else PROCEED
+    found.permissions.check_owner(t.user)
+    if command == IPC_RMID:
+        table.remove(number)
+        return 0
+    return _set(t, table, address) if command == _IPC_SET else PROCEED
 
 
 def _needed_rights(t: PodThread) -> int:

@@ -72,7 +72,7 @@ class IpcTable:
         self.objects: dict[int, SystemVObject] = {}
         self.by_key: dict[int, int] = {}
         self._record = record
-        self._removed: deque[int] = deque()
+        self.removed: deque[int] = deque()
         """The objects that may outlast their removal: a segment stays until its last process has detached it."""
 
     def find(self, number: int) -> SystemVObject:
@@ -102,11 +102,11 @@ class IpcTable:
         self.by_key.pop(found.permissions.key, None)
         found.permissions = found.permissions._replace(key=IPC_PRIVATE)
         # Each removal also looks at two earlier ones. So the queue shrinks faster than it grows.
-        earlier = [self._removed.popleft() for _ in range(min(2, len(self._removed)))]
+        earlier = [self.removed.popleft() for _ in range(min(2, len(self.removed)))]
         for removed in self.objects.keys() & {number, *earlier}:
             self.forget_if_gone(removed)
             if removed in self.objects:
-                self._removed.append(removed)
+                self.removed.append(removed)
 
     def forget_if_gone(self, number: int) -> None:
         """Drop an object that the kernel no longer has, because a stranger's can get its id."""

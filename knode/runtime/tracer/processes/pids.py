@@ -5,14 +5,19 @@ Source: the manual pages of the calls; the kernel's posix-timers.h for the ids o
 
 import errno
 import os
+import re
 import struct
 
 from kcore.tracing.answers import PROCEED, Answer, Steps
 from kcore.tracing.system import failure, status_field
+from knode.node.linux import host
+from knode.runtime.tracer.files import devices
 from knode.runtime.tracer.threads import Handler, PodThread
 
 _INT = struct.Struct('i')
 _IOPRIO_WHO_USER = 3
+_PID_OF_DIRECTORY = re.compile(rb'/proc/(\d+)')
+_PID_OF_PIDFD = re.compile(rb'^Pid:\t(\d+)', re.MULTILINE)
 _SIGEVENT = struct.Struct('12sii44s')
 """struct sigevent around its sigev_notify and the id of the thread to notify."""
 _SIGEV_THREAD_ID = 4
@@ -39,9 +44,9 @@ _FIOSETOWN = 0x8901
 _SIOCSPGRP = 0x8902
 _FIOGETOWN = 0x8903
 _SIOCGPGRP = 0x8904
-_IOCTLS_TAKING = (_TIOCSPGRP, _FIOSETOWN, _SIOCSPGRP)
+_IOCTLS_OWNING = (_FIOSETOWN, _SIOCSPGRP)
 _IOCTLS_GIVING = (_TIOCGPGRP, _TIOCGSID, _FIOGETOWN, _SIOCGPGRP)
-IOCTLS = (*_IOCTLS_TAKING, *_IOCTLS_GIVING)
+IOCTLS = (_TIOCSPGRP, *_IOCTLS_OWNING, *_IOCTLS_GIVING, devices.TIOCGPTPEER)
 
 
 def getpid(t: PodThread) -> int:
@@ -96,6 +101,42 @@ def for_process(t: PodThread) -> Answer:
     return PROCEED
 
 
+def behind_descriptor(t: PodThread) -> int:
+    """The process of the pidfd, or of the directory in /proc, in the first argument; 0 if there is none.
+
+    Raises OSError if the container does not see it.
+    """
+    fd = t.integer(0)
+    if fd < 0:
+        return 0  # a constant for the caller itself, or a fault that the kernel names
+    found = _PID_OF_DIRECTORY.fullmatch(t.descriptor(fd))
+    found = found or _PID_OF_PIDFD.search(host.read_file(f'/proc/{t.tid}/fdinfo/{fd}'))
+    if found and not t.container.sees(int(found[1])):
+        raise failure(errno.ESRCH)
+    return int(found[1]) if found else 0
+
+
+def _inspect(t: PodThread, pid: int) -> Answer:
+    """Check a call that reaches into a process. Across domains, only a kernel without Landlock lets it succeed."""
+    try:
+        t.check_inspection(pid if pid > 0 else t.tid)
+    except PermissionError:
+        return -errno.EPERM
+    return PROCEED
+
+
+def inspect_first(t: PodThread) -> Answer:
+    return _inspect(t, named_process(t, 0))
+
+
+def inspect_second(t: PodThread) -> Answer:
+    return _inspect(t, named_process(t, 1))
+
+
+def inspect_descriptor(t: PodThread) -> Answer:
+    return _inspect(t, behind_descriptor(t))
+
+
 def for_second(t: PodThread) -> Answer:
     """Serve a call whose second argument is a process or group. That is not checked, as a group outlasts its leader."""
     if t.integer(1) == 1:
@@ -109,8 +150,7 @@ def setpgid(t: PodThread) -> Answer:
 
 
 def kcmp(t: PodThread) -> Answer:
-    named_process(t, 1)
-    return for_process(t)
+    return inspect_first(t) or inspect_second(t)
 
 
 def priority(t: PodThread) -> Answer:
@@ -157,7 +197,29 @@ def _give_pid(t: PodThread, offset: int = 0) -> Steps:
     return result
 
 
+def _check_owner(t: PodThread, pid: int) -> None:
+    """Raise OSError unless the container sees a process or a group, to which an open file is to send its signals."""
+    container = t.container
+    real = abs(container.pids.real(pid))
+    if real and not container.sees(real) and real not in map(group_of, container.processes()):
+        raise failure(errno.ESRCH)
+
+
+def group_of(pid: int) -> int:
+    """The process group of a process; 0 if it has ended."""
+    try:
+        return os.getpgid(pid)
+    except ProcessLookupError:
+        return 0
+
+
+def _take_owner(t: PodThread, offset: int = 0) -> Answer:
+    _check_owner(t, *_INT.unpack(t.read(t.arguments[2] + offset, _INT.size)))
+    return _take_pid(t, offset)
+
+
 def _set_owner(t: PodThread) -> Answer:
+    _check_owner(t, t.integer(2))
     t.change(2, t.container.pids.real(t.integer(2)))
     return PROCEED
 
@@ -169,7 +231,7 @@ def _get_owner(t: PodThread) -> Steps:
 FCNTLS: dict[int, Handler] = {
     _F_SETOWN: _set_owner,
     _F_GETOWN: _get_owner,
-    _F_SETOWN_EX: lambda t: _take_pid(t, _OWNER_PID),
+    _F_SETOWN_EX: lambda t: _take_owner(t, _OWNER_PID),
     _F_GETOWN_EX: lambda t: _give_pid(t, _OWNER_PID),
     _F_GETLK: lambda t: _give_pid(t, _LOCK_PID),
     _F_OFD_GETLK: lambda t: _give_pid(t, _LOCK_PID),
@@ -182,14 +244,18 @@ def fcntl(t: PodThread) -> Answer:
 
 
 class Ioctls:
-    """Serves the requests for the process group of a terminal and the owner of a socket. The rest go on to `other`."""
+    """Serves the requests for terminals, and for the owner of a socket. The rest go on to `other`."""
 
     def __init__(self, other: Handler | None) -> None:
         self._other = other
 
     def ioctl(self, t: PodThread) -> Answer:
-        if t.integer(1) in _IOCTLS_TAKING:
+        if t.integer(1) == devices.TIOCGPTPEER:
+            return devices.open_peer(t)
+        if t.integer(1) == _TIOCSPGRP:
             return _take_pid(t)
+        if t.integer(1) in _IOCTLS_OWNING:
+            return _take_owner(t)
         if t.integer(1) in _IOCTLS_GIVING:
             return _give_pid(t)
         return self._other(t) if self._other else PROCEED

@@ -10,12 +10,14 @@ import os
 import stat
 import struct
 
-from kcore.tracing.answers import PROCEED, Answer, Steps, WithPath
+from kcore.tracing.answers import PROCEED, RESTART_CALL, Answer, InjectedCall, Steps, WithPath
 from kcore.tracing.executables import AuxiliaryVector, read_pointers
 from kcore.tracing.registers import STACK
 from kcore.tracing.system import AT_EMPTY_PATH, AT_FDCWD, AT_SYMLINK_NOFOLLOW, PATH_MAX, failure
-from knode.runtime.tracer.files import rights
+from knode.runtime.tracer.files import handing, rights
+from knode.runtime.tracer.filesystem import pinned
 from knode.runtime.tracer.filesystem.nodes import Node
+from knode.runtime.tracer.held import Held
 from knode.runtime.tracer.loader import elf, launcher
 from knode.runtime.tracer.loader.elf import Binary, Script
 from knode.runtime.tracer.loader.launches import Launch, Program
@@ -50,9 +52,9 @@ def _read(t: PodThread, node: Node, base: int) -> tuple[Program, Script | Binary
     if node.kind != stat.S_IFREG or node.tree in t.view.without_programs:
         raise failure({0: errno.ENOENT, stat.S_IFLNK: errno.ELOOP}.get(node.kind, errno.EACCES))
     rights.check(t, node, os.X_OK)
-    if node.shared and not node.tree.shows_machine:
+    if node.shared and not node.tree.shows_machine and node.tree in t.container.trees:
         return Program(node, None), _read_shared(node.host, base)
-    held = t.container.pod.lender.lend(os.open(node.host, os.O_RDONLY))
+    held = Held(os.open(pinned.found(node), os.O_RDONLY | os.O_NONBLOCK))
     return Program(node, held), elf.read(held.fd, base)
 
 
@@ -83,8 +85,28 @@ def _exec(t: PodThread, at: int, flags: int) -> Answer:
         files.append((loader, code))
     if scripts:
         t.change(at + 1, _script_arguments(t, words, t.arguments[at + 1]))
-    t.launch = Launch(name, files, rights.user_after_exec(t, program.node))
+    t.launch = Launch(name, files, rights.user_after_exec(t, program.node), {})
+    if any(file.held for file, _ in files):
+        return _open_first(t, at, t.launch)
     return WithPath(at, t.container.pod.launcher)
+
+
+def _open_first(t: PodThread, at: int, launch: Launch) -> Steps:
+    """Have the thread open the files before the exec. Its parent may remove them as soon as that has succeeded."""
+    try:
+        for (node, held, _), _ in launch.files:
+            if held:
+                fd = launch.opened[held] = yield from handing.open_file(t, node, os.O_RDONLY)
+                if not os.path.samestat(os.stat(handing.path_of(t, fd)), os.fstat(held.fd)):
+                    raise failure(errno.ENOENT)
+        t.change_text(at, t.container.pod.launcher)
+        result = yield PROCEED
+    except OSError as e:
+        # A file that was there a moment ago has been removed or replaced, so the thread looks for it again.
+        result = RESTART_CALL if e.errno == errno.ENOENT else -(e.errno or errno.EIO)
+    for fd in launch.opened.values():
+        yield InjectedCall('close', fd)
+    return result
 
 
 def _script_arguments(t: PodThread, first: list[bytes], address: int) -> int:
@@ -145,20 +167,28 @@ def get_vector(t: PodThread) -> Steps:
 
 def _write_table(t: PodThread, launch: Launch, stack: int) -> int:
     """Write the launcher's calls. Returns the address of the program's name."""
-    files = tuple([(file.held.path if file.held else file.node.host, binary) for file, binary in launch.files])
+    files = tuple(
+        [(launch.opened[file.held] if file.held else file.node.host, binary) for file, binary in launch.files]
+    )
     table, name = _table(launch.name, files, stack if launch.files[0][1].runs_stack else 0)
     t.write(launcher.DATA, table)
     return name
 
 
 @functools.lru_cache(32)  # a script runs the same few programs again and again
-def _table(name: bytes, files: tuple[tuple[bytes, Binary], ...], executable_stack: int) -> tuple[bytes, int]:
-    """The launcher's calls with their strings after them, and the address of `name`, which is the first string."""
+def _table(name: bytes, files: tuple[tuple[bytes | int, Binary], ...], executable_stack: int) -> tuple[bytes, int]:
+    """The launcher's calls with their strings after them, and the address of `name`, which is the first string.
+
+    files:  each with its path, or with the descriptor that the process has for it.
+    """
     size = sum(len(binary.rows) for _, binary in files) + _OTHER_ROWS * launcher.ROW.size
     address = launcher.DATA + size
     texts = name + b'\0'
     rows = elf.row('prctl', _PR_SET_NAME, address + name.rfind(b'/') + 1)
     for path, binary in files:
+        if isinstance(path, int):
+            rows += elf.with_descriptor(binary.rows, path)
+            continue
         rows += elf.row('openat', AT_FDCWD, address + len(texts)) + binary.rows
         texts += path + b'\0'
     if executable_stack:

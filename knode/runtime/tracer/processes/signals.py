@@ -7,15 +7,14 @@ Source: kill(2), pid_namespaces(7), signal(7), sigaction(2).
 import contextlib
 import errno
 import os
-import re
 import resource
 import signal
 import struct
+import sys
 
 from kcore.tracing import system
 from kcore.tracing.answers import PROCEED, Answer, Steps
-from knode.node.linux import host
-from knode.runtime.tracer.processes.pids import named_process
+from knode.runtime.tracer.processes.pids import behind_descriptor, group_of, named_process
 from knode.runtime.tracer.threads import PodThread
 from knode.runtime.tracer.user import CAP_KILL
 
@@ -32,8 +31,7 @@ _SIGINFO = struct.Struct('8si4xiI')
 _SI_USER = 0
 _SI_MESGQ = -3
 _SI_TKILL = -6
-_PID_OF_DIRECTORY = re.compile(rb'/proc/(\d+)')
-_PID_OF_PIDFD = re.compile(rb'^Pid:\t(\d+)', re.MULTILINE)
+_SIGINFO_BYTES = 128
 
 
 def delivered(t: PodThread, number: int) -> int:
@@ -62,9 +60,11 @@ def _correct_sender(t: PodThread, info: bytearray) -> bool:
     if code not in {_SI_USER, _SI_TKILL, _SI_MESGQ}:
         return False
     container = t.container
-    sender = container.pod.threads.get(pid)
+    is_relayed = pid == os.getpid()
+    number = int.from_bytes(start[:4], sys.byteorder)
+    sender = t.process.senders.get(number) if is_relayed else container.pod.threads.get(pid)
     if sender:
-        shown = (container.pids.shown(pid), sender.user.ids.uids.real)
+        shown = (container.pids.shown(sender.process.pid if is_relayed else pid), sender.user.ids.uids.real)
     elif pid == container.pod.shim and container.pids.has_init:
         shown = (0, 0)
     else:
@@ -108,33 +108,41 @@ def _is_spared(t: PodThread, tid: int, number: int) -> bool:
     return number in _UNCATCHABLE and pids.is_init(target.process.pid)
 
 
-def _send(t: PodThread, tid: int, number: int) -> Answer:
+def _send(t: PodThread, call: str, ids: tuple[int, ...]) -> Answer:
+    """Check a signal. call: the one by which the tracer would send it. ids: the machine's, for its first arguments."""
+    tid = ids[-1]
+    number = t.integer(len(ids))
     if tid <= 0 or not 0 <= number < signal.NSIG:
         return PROCEED  # the kernel names the fault
     if not _may_send(t, tid, number):
         return -errno.EPERM
-    return 0 if _is_spared(t, tid, number) else PROCEED
+    if _is_spared(t, tid, number):
+        return 0
+    if t.is_in_domain(tid):
+        return PROCEED
+    info = [t.read(t.arguments[len(ids) + 1], _SIGINFO_BYTES)] if call.endswith('queueinfo') else []
+    _note_sender(t, tid, number)
+    return system.call(call, *ids, number, *info)
+
+
+def _note_sender(t: PodThread, tid: int, number: int) -> None:
+    target = t.container.pod.threads.get(tid)
+    if target:
+        target.process.senders[number] = t
 
 
 def to_process(t: PodThread) -> Answer:
     """Serve a call whose arguments begin with a process or thread, and a signal."""
-    return _send(t, named_process(t, 0), t.integer(1))
+    return _send(t, t.call, (named_process(t, 0),))
 
 
 def to_thread(t: PodThread) -> Answer:
     """Serve a call whose arguments begin with a process, one of its threads, and a signal."""
-    named_process(t, 0)
-    return _send(t, named_process(t, 1), t.integer(2))
+    return _send(t, t.call, (named_process(t, 0), named_process(t, 1)))
 
 
 def pidfd_send_signal(t: PodThread) -> Answer:
-    """Its descriptor is a pidfd, or the directory of a process in /proc."""
-    fd = t.integer(0)
-    if fd < 0:
-        return PROCEED  # a constant for the caller itself, or a fault that the kernel names
-    found = _PID_OF_DIRECTORY.fullmatch(t.descriptor(fd))
-    found = found or _PID_OF_PIDFD.search(host.read_file(f'/proc/{t.tid}/fdinfo/{fd}'))
-    return _send(t, int(found[1]), t.integer(1)) if found else PROCEED
+    return _send(t, 'rt_sigqueueinfo' if t.arguments[2] else 'kill', (behind_descriptor(t),))
 
 
 def kill(t: PodThread) -> Answer:
@@ -146,28 +154,22 @@ def kill(t: PodThread) -> Answer:
     container = t.container
     if pid == -1:
         others = container.processes() - {t.process.pid, container.pids.init}
-        _send_each({other for other in others if _may_send(t, other, number)}, number)
+        _send_each(t, {other for other in others if _may_send(t, other, number)}, number)
         return 0 if others else -errno.ESRCH
-    group = -pid or _group_of(t.tid)
-    members = {other for other in container.processes() if _group_of(other) == group}
+    group = -pid or group_of(t.tid)
+    members = {other for other in container.processes() if group_of(other) == group}
     permitted = {member for member in members if _may_send(t, member, number)}
     targets = {member for member in permitted if not _is_spared(t, member, number)}
-    if targets == members and container.sees(group):
+    if targets == members and container.sees(group) and all(map(t.is_in_domain, members)):
         return PROCEED
-    _send_each(targets, number)
+    _send_each(t, targets, number)
     if not members:
         return -errno.ESRCH
     return 0 if permitted else -errno.EPERM
 
 
-def _send_each(pids: set[int], number: int) -> None:
+def _send_each(t: PodThread, pids: set[int], number: int) -> None:
     for pid in pids:
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
-
-
-def _group_of(pid: int) -> int:
-    try:
-        return os.getpgid(pid)
-    except ProcessLookupError:
-        return 0
+            _note_sender(t, pid, number)

@@ -124,10 +124,7 @@ class Messages:
             header = control.extended(thread, header, receiver.seal)
         return (yield InjectedCall('sendmsg', thread.integer(0), thread.put(header), flags))
 
-    def sendmmsg(self, thread: PodThread) -> Answer:
-        return self._send_first(thread) if thread.integer(2) and _has_name(thread) else PROCEED
-
-    def _send_first(self, thread: PodThread) -> Calls[int]:
+    def sendmmsg(self, thread: PodThread) -> Calls[int]:
         """Send only the first message of a sendmmsg. The call may do so, and its caller then sends the others again."""
         result = yield from self._send_message(thread, thread.integer(3))
         if result < 0:

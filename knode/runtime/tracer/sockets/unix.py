@@ -1,26 +1,29 @@
 """Unix sockets: their paths lie in the container, and their abstract names belong to the pod.
 
-An address has room for 108 bytes. A longer path of the machine is reached through a descriptor of the tracer.
+An address has room for 108 bytes. A longer path of the machine is reached through a descriptor of the thread.
 Source: unix(7).
 """
 
 import errno
+import itertools
 import os
 import re
 import socket
 import struct
 import zlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 
 from kcore.tracing.answers import PROCEED, Answer, InjectedCall, PrecededCall, Steps, WithPath
-from kcore.tracing.system import AT_FDCWD, failure
-from knode.runtime.tracer.files import rights
+from kcore.tracing.system import AT_FDCWD, O_PATH, failure
+from knode.node.linux import host
+from knode.runtime.tracer.files import handing, rights
+from knode.runtime.tracer.filesystem import pinned
 from knode.runtime.tracer.filesystem.nodes import Node
-from knode.runtime.tracer.lending import Held
 from knode.runtime.tracer.processes import machine
 from knode.runtime.tracer.sockets import control
 from knode.runtime.tracer.sockets.credentials import UCRED, as_real
-from knode.runtime.tracer.sockets.known import WhileOpen
+from knode.runtime.tracer.sockets.known import WhileOpen, descriptors_of
 from knode.runtime.tracer.threads import Handler, PodThread
 
 _FAMILY = struct.pack('H', socket.AF_UNIX)
@@ -30,6 +33,11 @@ _AUTOMATIC = re.compile(rb'\0[0-9a-f]{5}')
 """The abstract names that the kernel itself gives to sockets."""
 _MESSAGE = struct.Struct('qI44s')
 """struct msghdr: the pointer to an address, its size, and the rest."""
+_IN_VECTOR = struct.Struct('qI44s8x')
+"""The same in a struct mmsghdr."""
+_MESSAGES_MAX = 1024
+"""UIO_MAXIOV, the most messages that one call sends."""
+_ONLY_PATH = O_PATH | os.O_CLOEXEC
 _INT = struct.Struct('i')
 
 
@@ -38,6 +46,7 @@ class Unix:
 
     def __init__(self, others: Mapping[str, Handler]) -> None:
         self._others = others
+        self._drafts = itertools.count()
         self._names = WhileOpen[bytes, bytes]()
         self.shown = self._names.values
         """The name that the container gave, for each name that the kernel got."""
@@ -70,33 +79,41 @@ class Unix:
     def _bind_file(self, t: PodThread, node: Node, name: bytes) -> Steps:
         real = node.tree.own(node)
         draft = b''
+        directory = -1
         if len(real) >= _NAME_BYTES:
-            # This variable keeps the descriptor open until the steps end.
-            directory = t.container.pod.lender.lend_distinct(node.parent.host)
-            real = directory.path + b'/' + node.name
-            if len(real) >= _NAME_BYTES:  # even its last part is too long, so it is renamed after the call
-                real = draft = b'%s/.socket-%d' % (directory.path, t.tid)
+            directory = yield from handing.open_file(t, node.parent, _ONLY_PATH)
+            start = handing.path_of(t, directory) + b'/'
+            while self.shown.get(start + node.name, name) != name:  # a socket in another directory has this name
+                start += b'/'
+            real = start + node.name
+            if len(real) >= _NAME_BYTES:  # even that is too long, so it is renamed after the call
+                draft = b'.socket-%d-%d' % (t.tid, next(self._drafts))
+                real = handing.path_of(t, directory) + b'/' + draft
         self._bind_as(t, real, name)
         result = yield PROCEED
         if result == 0:
             if draft:
-                os.rename(draft, node.host)
+                path = pinned.entry(node)
+                os.rename(os.path.join(os.path.dirname(path), draft), path)
             rights.created(t, node, 0o777 & ~t.process.umask)
+        if directory >= 0:
+            yield InjectedCall('close', directory)
         return result
 
-    def _target(self, t: PodThread, name: bytes) -> tuple[bytes, Held | None]:
-        """The kernel's name for the socket that a thread addresses, and what has to stay open for that."""
+    def _addressed(self, t: PodThread, name: bytes, point: Callable[[bytes], None]) -> Steps | None:
+        """Make a call for the socket that a thread names. point: gives that call the kernel's name for it."""
         name = self.shown.get(name, name)  # recvfrom gives the kernel's name
         if name.startswith(b'\0'):
-            return _abstract(t, name), None
+            point(_abstract(t, name, is_peer=True))
+            return PROCEED
         node = t.view.find(t, AT_FDCWD, name, True)
         if not node.kind:
             raise failure(errno.ENOENT)
         rights.check(t, node, os.W_OK)
-        if len(node.host) < _NAME_BYTES:
-            return node.host, None
-        held = t.container.pod.lender.lend(os.open(node.host, os.O_PATH))
-        return held.path, held
+        if len(node.host) >= _NAME_BYTES or node.host.startswith(t.container.pod.descriptors):
+            return _through_descriptor(t, node, point)
+        point(node.host)
+        return PROCEED
 
     def connect(self, t: PodThread) -> Answer:
         return self._send(t, at=1)
@@ -106,11 +123,7 @@ class Unix:
 
     def _send(self, t: PodThread, at: int) -> Answer:
         name = _read_name(t, t.arguments[at], t.integer(at + 1))
-        if not name:
-            return self._other(t)
-        real, held = self._target(t, name)
-        _change_address(t, at, real)
-        return held.during_call() if held else PROCEED
+        return self._addressed(t, name, partial(_change_address, t, at)) if name else self._other(t)
 
     def sendmsg(self, t: PodThread) -> Answer:
         address, size, rest = _MESSAGE.unpack(t.read(t.arguments[1], _MESSAGE.size))
@@ -121,9 +134,32 @@ class Unix:
             return PROCEED
         if not name:
             return self._other(t)
-        real, held = self._target(t, name)
-        t.change(1, t.put(_MESSAGE.pack(t.put(_FAMILY + real), len(_FAMILY + real), tail)))
-        return held.during_call() if held else PROCEED
+        return self._addressed(t, name, lambda real: t.change(1, t.put(_header(t, real, tail))))
+
+    def sendmmsg(self, t: PodThread) -> Answer:
+        """Send the messages before the first with an address, or only that one. The caller sends the rest again."""
+        count = min(t.arguments[2] & 0xFFFFFFFF, _MESSAGES_MAX)
+        headers = t.read_some(t.arguments[1], count * _IN_VECTOR.size) if count else b''
+        messages = _IN_VECTOR.iter_unpack(headers[: len(headers) - len(headers) % _IN_VECTOR.size])
+        for place, (address, size, rest) in enumerate(messages):
+            if address and place:
+                t.change(2, place)
+                break
+            if address:
+                name = _read_name(t, address, size)
+                return self._send_first(t, name, rest) if name else self._other(t)
+        return PROCEED
+
+    def _send_first(self, t: PodThread, name: bytes, rest: bytes) -> Steps:
+        tail = control.translated(t, rest, lambda message: as_real(t, message))
+        copy = t.put(bytes(_IN_VECTOR.size))
+        t.change(1, copy)
+        t.change(2, 1)
+        steps = self._addressed(t, name, lambda real: t.write(copy, _header(t, real, tail)))
+        result = (yield from steps) if steps else (yield PROCEED)
+        if result == 1:  # the length of the message follows its header
+            t.write(t.arguments[1] + _MESSAGE.size, t.read(copy + _MESSAGE.size, _INT.size))
+        return result
 
     def get_name(self, t: PodThread) -> Answer:
         return self._correct_name(t) if self.shown else self._other(t)
@@ -160,11 +196,32 @@ def _read_name(t: PodThread, address: int, size: int) -> bytes:
     return name.partition(b'\0')[0] or name
 
 
-def _abstract(t: PodThread, name: bytes) -> bytes:
+def _through_descriptor(t: PodThread, node: Node, point: Callable[[bytes], None]) -> Steps:
+    fd = yield from handing.open_file(t, node, _ONLY_PATH)
+    point(handing.path_of(t, fd))
+    result = yield PROCEED
+    yield InjectedCall('close', fd)
+    return result
+
+
+def _header(t: PodThread, real: bytes, tail: bytes) -> bytes:
+    return _MESSAGE.pack(t.put(_FAMILY + real), len(_FAMILY + real), tail)
+
+
+def _abstract(t: PodThread, name: bytes, *, is_peer: bool = False) -> bytes:
     """The kernel's form of an abstract name. The checksum keeps long names apart whose ends are cut."""
-    if t.container.settings.host_network or _AUTOMATIC.fullmatch(name):
+    container = t.container
+    if container.settings.host_network:
         return name
-    return (b'\0%08x%08x.' % (t.container.pod.tag, zlib.crc32(name)) + name[1:])[:_NAME_BYTES]
+    if _AUTOMATIC.fullmatch(name) and (not (is_peer and container.is_confined) or _is_bound_in_pod(t, name)):
+        return name
+    return (b'\0%08x%08x.' % (container.pod.tag, zlib.crc32(name)) + name[1:])[:_NAME_BYTES]
+
+
+def _is_bound_in_pod(t: PodThread, name: bytes) -> bool:
+    """Whether the sockets with an automatic name are the pod's. Each type of socket has its own names."""
+    inodes = re.findall(rb' (\d+) @%s$' % name[1:], host.read_file('/proc/net/unix'), re.MULTILINE)
+    return {b'socket:[%s]' % inode for inode in inodes} <= {label for label, _ in descriptors_of(t.container.pod)}
 
 
 def _change_address(t: PodThread, at: int, name: bytes) -> None:
