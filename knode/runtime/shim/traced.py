@@ -11,9 +11,6 @@ from knode.runtime.shim.users import Users
 from knode.runtime.tracer.handle import Tracer
 from knode.runtime.tracer.settings import Mount, Settings
 
-_NODE_IPC = 'ipc'
-"""The directory in a private node's through which its pods with `hostIPC` share their objects."""
-
 
 class TracingSandbox:
     """A `ShimSandbox` with one tracer process, which is a child of the caller."""
@@ -67,16 +64,15 @@ class TracingSandbox:
             files = Settings((), spec['layer']['directory'], volumes, layer_over_machine=True)
         else:
             files = Settings((), spec['staging'], volumes)
-        node = spec.get('node_directory')
         return files._replace(
             hostname=spec['hostname'],
             read_only_root=spec['read_only_root'],
             share_pids=bool(not root or spec.get('share_pids')),
             pids_of=spec.get('pids_of', ''),
             host_pids=bool(spec.get('host_pids')),
-            host_ipc=bool(spec.get('host_ipc') and not node),
-            node_ipc=f'{node}/{_NODE_IPC}' if node and spec.get('host_ipc') else '',
-            private_node=bool(node),
+            host_ipc=bool(spec.get('host_ipc') and not spec.get('node_ipc')),
+            node_ipc=spec.get('node_ipc', ''),
+            private_node=bool(spec.get('private_node')),
             privileged=bool(spec.get('privileged')),
             host_network=bool(spec.get('host_network')),
             owners=bool(root),
