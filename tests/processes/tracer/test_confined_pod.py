@@ -5,6 +5,7 @@ import ctypes
 import os
 import signal
 import socket
+import struct
 from pathlib import Path
 
 import pytest
@@ -27,6 +28,9 @@ KEY = 0x6B75
 CREATE = 0o1600
 IPC_RMID = 0
 IPC_STAT = 2
+IPC_INFO = 3
+GETVAL = 12
+SETVAL = 16
 
 
 @pytest.fixture
@@ -138,6 +142,24 @@ def test_the_pods_of_a_node_share_ipc_objects_until_the_last_has_ended(tmp_path,
     assert not exists(segment)
     with contextlib.closing(Tracer(tmp_path / 'a')) as again:
         assert run(again, find) == ('ENOENT', False)
+
+
+@pytest.mark.parametrize('host_ipc', [False, True])
+def test_a_confined_container_uses_and_removes_a_queue_a_segment_and_a_semaphore(inside, host_ipc):
+    def run():
+        queue = LIBC.mq_open(name, os.O_RDWR | os.O_CREAT, 0o600, struct.pack('8q', 0, 1, 8, *[0] * 5))
+        message = ctypes.create_string_buffer(8)
+        LIBC.mq_send(queue, b'sent', 4, 0)
+        LIBC.mq_receive(queue, message, 8, None)
+        segment = system.call('shmget', 0, 1, CREATE)
+        highest = system.call('shmctl', segment, IPC_INFO, ctypes.create_string_buffer(256))
+        assert highest >= 0
+        semaphore = system.call('semget', 0, 1, CREATE)
+        assert [system.call('semctl', semaphore, 0, command, 5) for command in (SETVAL, GETVAL, IPC_RMID)] == [0, 5, 0]
+        return message.value, LIBC.mq_unlink(name), LIBC.mq_unlink(name), system.call('shmctl', segment, IPC_RMID, None)
+
+    name = b'/kubeling-test-%d' % os.getpid()
+    assert inside(run, host_ipc=host_ipc) == (b'sent', 0, -1, 0)
 
 
 def spec_of(tmp_path, layer, script, **more):

@@ -7,8 +7,10 @@ import contextlib
 import ctypes
 import fcntl
 import os
+import resource
 import signal
 import socket
+import stat
 import struct
 import tempfile
 from pathlib import Path
@@ -22,8 +24,11 @@ from knode.node.linux import kernel
 from knode.runtime.tracer import landlock
 from knode.runtime.tracer.files import handing, rights
 from knode.runtime.tracer.filesystem import pinned
+from knode.runtime.tracer.filesystem.nodes import Node
+from knode.runtime.tracer.filesystem.streams import STREAMS
 from knode.runtime.tracer.held import Held
 from knode.runtime.tracer.loader import elf, launcher
+from knode.runtime.tracer.processes import pids
 from knode.runtime.tracer.settings import Mount
 from tests.support.tracer.running import Fork, in_namespaces, outcome, shell
 
@@ -37,6 +42,8 @@ F_OWNER_PID = 1
 PIDFD_GETFD = 438
 PR_SET_PTRACER = 0x59616D61
 EXIT_GROUP = 94 if AARCH64 else 231
+KCMP = 272 if AARCH64 else 312
+PERF_EVENT_OPEN = 241 if AARCH64 else 298
 
 
 @pytest.fixture
@@ -186,6 +193,30 @@ def test_a_rule_for_a_namespace_is_skipped_but_another_failure_is_not():
     assert outcome(landlock.allow, ruleset.fd, -1, landlock.READ_FILE) == 'EBADF'
 
 
+@pytest.mark.needs('landlock')
+def test_an_unexpected_failure_of_landlock_does_not_count_as_its_absence(monkeypatch):
+    monkeypatch.setattr(landlock, '_CREATE_RULESET_VERSION', 1 << 20)
+    assert outcome(landlock.version.__wrapped__) == 'EINVAL'
+
+
+def test_the_tracer_does_not_use_a_descriptor_that_was_replaced_after_the_lookup(home):
+    held = Held(os.open(home / 'file', os.O_PATH))
+    assert outcome(pinned.found, Node(STREAMS, None, b'/memfd:own (deleted)', held.link, stat.S_IFREG)) == 'EBADF'
+    found = pinned.found(Node(STREAMS, None, os.readlink(held.link), held.link, stat.S_IFREG))
+    assert read(os.fsdecode(found)) == 'private'
+
+
+@pytest.mark.needs('landlock')
+def test_the_tracer_does_not_open_a_file_of_the_user_that_a_descriptor_only_names(inside, home):
+    held = Held(os.open(home / 'file', os.O_PATH))
+    assert inside(lambda: outcome(read, f'/proc/self/fd/{held.fd}')) == 'EACCES'
+    assert inside(lambda: outcome(read, f'/proc/self/fd/{held.fd}'), privileged=True) == 'private'
+
+
+def test_a_file_takes_the_name_of_one_in_the_image(inside):
+    assert inside(lambda: shell('echo new > /tmp/f; mv /tmp/f /etc/group; cat /etc/group')) == 'new\n'
+
+
 def test_a_descriptor_that_only_names_a_file_of_the_user_does_not_let_the_tracer_change_it(inside, volume, home):
     def run():
         link = f'/proc/self/fd/{fd}'
@@ -280,6 +311,25 @@ def test_a_container_neither_lists_nor_opens_a_terminal_of_the_user(inside, term
     mounts = [Mount('/dev', '/host/dev'), Mount(terminal, '/one')]
     assert inside(run, mounts=mounts) == (['ptmx'], ['ENOENT', 'EPERM', 'EPERM', 'ENXIO'])
     assert inside(lambda: first_line(terminal), privileged=True) == b'typed\n'
+
+
+def test_a_master_that_a_container_has_not_made_leads_to_no_terminal(inside):
+    def run():
+        return outcome(lambda: os.isatty(fcntl.ioctl(master.fd, TIOCGPTPEER, os.O_RDWR | os.O_NOCTTY)))
+
+    master, _slave = map(Held, os.openpty())
+    assert inside(run) == 'EIO'
+    assert inside(run, privileged=True) is True
+
+
+def test_a_process_without_room_for_a_descriptor_from_the_tracer_keeps_none(inside):
+    def run():
+        free = os.dup(0)
+        os.close(free)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (free + 1, free + 1))
+        return outcome(os.open, '/dev/ptmx', os.O_RDWR), os.dup(0) == free
+
+    assert inside(run) == ('EMFILE', True)
 
 
 def test_a_device_that_was_given_to_a_container_can_be_opened(inside, terminal):
@@ -386,6 +436,22 @@ def test_the_kernel_keeps_signals_and_memory_apart_where_the_tracer_does_not(ins
     assert inside(run, host_pids=True, privileged=True) == (0, None)
 
 
+def test_calls_with_two_processes_or_no_process_are_checked_too(inside, stranger, without_landlock):
+    def run():
+        return [
+            outcome(libc, 'syscall', KCMP, os.getpid(), stranger, 0, 0, 0),
+            outcome(libc, 'syscall', PERF_EVENT_OPEN, None, stranger, -1, -1, 0),
+            outcome(libc, 'syscall', PIDFD_GETFD, -1, 0, 0),
+        ]
+
+    assert inside(run) == ['ESRCH', 'ESRCH', 'EBADF']
+
+
+def test_a_process_that_has_ended_is_in_no_group():
+    ended = Fork(os.getpid).result()
+    assert (pids.group_of(ended), pids.group_of(os.getpid())) == (0, os.getpgrp())
+
+
 def test_process_1_of_a_pod_gives_away_nothing_of_the_shim(inside, without_landlock):
     def run():
         writing = outcome(lambda: os.open('/proc/1/mem', os.O_RDWR) and None)
@@ -416,8 +482,10 @@ def test_the_proc_of_a_private_node_shows_only_the_containers_processes(inside, 
     listed, first, keys, written = inside(run, mounts=mounts, private_node=True)
     assert (listed, first, written) == (['1'], '1', 'EROFS')
     assert not keys
-    shown = inside(lambda: os.listdir('/host/proc'), mounts=mounts, private_node=True, privileged=True)
-    assert str(stranger) in shown
+    for leave in ('privileged', 'host_pids'):  # on such a node, the latter takes a privileged container in the pod
+        assert str(stranger) in inside(
+            lambda: os.listdir('/host/proc'), mounts=mounts, private_node=True, **{leave: True}
+        )
     with pytest.raises(AssertionError, match='mount path "/one": no such file'):
         inside(os.getpid, mounts=[Mount('/proc/self', '/one')], private_node=True)
 
@@ -466,7 +534,7 @@ def send_two(name):
     rest = (ctypes.addressof(vector), 1, 0, 0, 0, 0)
     both = header.pack(0, 0, *rest) + header.pack(ctypes.addressof(address), len(address) - 1, *rest)
     messages = ctypes.create_string_buffer(both, len(both))
-    assert LIBC.sendmmsg(mine.fileno(), messages, 2, 0) == 1
+    assert [LIBC.sendmmsg(mine.fileno(), messages, count, 0) for count in (0, 1, 2)] == [0, 1, 1]
     libc('sendmmsg', mine.fileno(), ctypes.byref(messages, header.size), 1, 0)
     return [fields[-1] for fields in header.iter_unpack(messages.raw)]
 
@@ -477,6 +545,18 @@ def test_sendmmsg_finds_the_path_of_a_socket_in_the_container(inside, without_la
         assert inside(lambda: outcome(send_two, f'{short}/s')) == 'ENOENT'
         assert inside(lambda: send_two('/given/s'), mounts=[Mount(short, '/given')]) == [4, 4]
         assert server.recv(10, socket.MSG_DONTWAIT) == b'sent'
+
+
+def test_sendmsg_reaches_a_socket_whose_path_is_too_long_on_the_machine_and_leaves_no_descriptor(inside):
+    def run():
+        server, client = (socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) for _ in range(2))
+        before = os.listdir('/proc/self/fd')
+        server.bind(path)
+        client.sendmsg([b'sent'], [], 0, path)
+        return server.recv(10), os.listdir('/proc/self/fd') == before
+
+    path = f'/tmp/{"s" * 100}'
+    assert inside(run) == (b'sent', True)
 
 
 def test_a_name_that_the_kernel_has_chosen_leads_only_to_a_socket_of_the_pod(inside, without_landlock):

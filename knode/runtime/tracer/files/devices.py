@@ -43,7 +43,8 @@ def open_terminal(t: PodThread, node: Node, flags: int) -> Steps:
     if node.kind != S_IFCHR or node.status().st_rdev != _PTMX:
         raise failure(errno.EPERM)
     master = Held(os.open(pinned.found(node), flags & (os.O_ACCMODE | os.O_NONBLOCK) | os.O_NOCTTY))
-    name = b'%d' % _NUMBER.unpack(fcntl.ioctl(master.fd, _TIOCGPTN, bytes(_NUMBER.size)))
+    [number] = _NUMBER.unpack(fcntl.ioctl(master.fd, _TIOCGPTN, bytes(_NUMBER.size)))
+    name = b'%d' % number
     t.container.terminals.add(name, b'%s/%s' % (PTS, name))
     return handing.hand_over(t, master, flags)
 

@@ -157,7 +157,7 @@ class Mounting:
         host = _real(mount.source)
         if host == PTS and self._container.is_confined:
             return Node(Pts(self._container.terminals), None, b'', host, S_IFDIR)
-        if self._hides_machine and _is_below(mount.source, '/proc'):
+        if self._hides_machine and _is_below(mount.source, '/proc') and not self._container.settings.host_pids:
             return self._in_own_proc(os.fsencode(mount.source).removeprefix(b'/proc'))
         if mount.descriptor < 0:
             return self._top(mount, host, os.stat(host))
