@@ -53,7 +53,7 @@ class NodeConfig(Config):
     )
     sandbox: Literal['auto', 'namespaces', 'tracing'] = Field(
         'namespaces',
-        description='How containers run. tracing needs no privilege, and isolates nothing; '
+        description='How containers run. tracing needs no privilege, and is no security boundary; '
         'auto: tracing where namespaces cannot run images.',
     )
     user_ids: Literal['keep', 'single', 'range'] = Field(

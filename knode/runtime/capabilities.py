@@ -59,7 +59,7 @@ def node_warnings(can: Capabilities) -> Iterator[tuple[str, str]]:
     """The reason and the text of each Event by which a Node says what all its containers lack."""
     if can.is_traced:
         text = (
-            'This node traces its containers, which is no isolation: they have the rights of its agent on the machine, '
+            'This node traces its containers, which is no isolation: one that escapes has the rights of its agent, '
             'and their users, capabilities and privileges are imitated. See `kctl cluster status`'
         )
         yield 'NotIsolated', text

@@ -146,6 +146,8 @@ class Mount:
     """`HostToContainer` or `Bidirectional`; empty: later mounts pass in neither direction."""
     layers: Sequence[str] = ()
     """The layers of an image, topmost first, to mount in place of `source`, which is then an empty directory."""
+    is_resolved: bool = False
+    """Whether `source` has no link, so that a tracer refuses one that a pod has put there since."""
     is_device: bool = False
     """Whether the source is a device file that is allocated to the container, which may therefore open it."""
     has_data: bool = False
@@ -251,6 +253,9 @@ class ContainerSpec:
     host_pids: bool = False
     host_ipc: bool = False
     """As in the pod's `SandboxSpec`. A tracer learns both from its containers."""
+    private_node: bool = False
+    node_ipc: str = ''
+    """For a tracer. See `knode.runtime.tracer.settings.Settings`."""
     mounts: Sequence[Mount] = ()
     hidden_pods: str = ''
     """For a container without a `root`: the node's /var/lib/kubelet/pods, whose view of volumes it must not get."""

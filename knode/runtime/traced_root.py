@@ -71,6 +71,7 @@ class TracedNodeRoot(NodeRoot):
                 str(mount.target / Path(m.target).relative_to(top)),
                 mount.read_only or m.read_only,
                 no_exec=mount.no_exec,
+                is_resolved=True,
                 is_device=mount.is_device,
                 has_data=not mount.is_device,
             )

@@ -115,7 +115,7 @@ class OneIdRunner(NamespaceRunner):
 
 
 class TracingRunner:
-    """Shows a command the image by tracing it. That needs no privilege, and isolates nothing."""
+    """Shows a command the image by tracing it. That needs no privilege, and is no security boundary."""
 
     def __init__(self, disk: Disk, reason: str) -> None:
         """Prepare to trace the commands of a build.
@@ -133,7 +133,7 @@ class TracingRunner:
             remedy = remedies.namespaces(self._disk)
             advice = f'As root, this allows namespaces: {remedy}' if remedy else 'See `kctl help containers`.'
             raise BuildError(f'RUN needs namespaces or ptrace, and has neither: {self._reason}; {refusal}\n{advice}')
-        warn(f'RUN is traced and not isolated, because {self._reason}. Its commands can do all that your user can.')
+        warn(f'RUN is traced and not isolated, because {self._reason}. Its commands can escape if they try.')
 
     @contextmanager
     def scratch(self, path: Path, size_bytes: int) -> Iterator[Path]:

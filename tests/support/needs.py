@@ -91,6 +91,12 @@ def _linux(*version: int) -> bool:
     return tuple(int(part) for part in platform.release().partition('-')[0].split('.')[:2]) >= version
 
 
+def _landlock(version: int) -> bool:
+    from knode.runtime.tracer import landlock
+
+    return sys.platform == 'linux' and landlock.version() >= version
+
+
 def _control_groups() -> bool:
     return any(os.access(f'/sys/fs/cgroup/{file}', os.W_OK) for file in ('memory/tasks', 'cgroup.subtree_control'))
 
@@ -108,6 +114,8 @@ NEEDS: dict[str, Need] = {
     'root': Need(lambda: os.geteuid() == 0, 'sudo ./scripts/test --full'),
     'userns': Need(_user_namespaces, 'allow user namespaces: see docs/run/containers.md'),
     'linux-6.12': Need(lambda: _linux(6, 12) and Path('/proc/self/sched').exists(), 'boot Linux 6.12 or later'),
+    'landlock': Need(lambda: _landlock(1), 'boot a kernel with Landlock among its security modules'),
+    'landlock-9': Need(lambda: _landlock(9), 'boot Linux 7.1 or later, with Landlock'),
     'autogroups': Need(Path('/proc/self/autogroup').exists, 'boot a kernel with CONFIG_SCHED_AUTOGROUP'),
     'machine-id': Need(Path('/etc/machine-id').exists, 'create the file /etc/machine-id'),
     'boot-id': Need(Path('/proc/sys/kernel/random/boot_id').exists, 'run the tests on Linux, outside gVisor'),

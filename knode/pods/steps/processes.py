@@ -4,11 +4,14 @@ from dataclasses import replace
 
 from knode.node.errors import ContainerConfigError
 from knode.pods.host import NodeServices
-from knode.pods.isolation import wants_machines_pids, wants_own_ipc
+from knode.pods.isolation import wants_machines_pids, wants_nodes_ipc, wants_own_ipc
 from knode.pods.model import containers_of
 from knode.pods.state import PodState
 from knode.pods.steps.step import Container, Described, Note
 from knode.runtime.driver import ContainerSpec, Mount
+
+TRACED_IPC = 'ipc'
+"""The directory beside a private node's root through which its traced pods share IPC objects."""
 
 
 async def processes(host: NodeServices, state: PodState, container: Container, spec: ContainerSpec) -> Described:
@@ -20,6 +23,10 @@ async def processes(host: NodeServices, state: PodState, container: Container, s
     of_pod = bool(pod.get('shareProcessNamespace') or (pod.get('hostPID') and not of_machine))
     spec = replace(spec, share_pids=of_pod or (alone and spec.root is None))
     spec = replace(spec, host_pids=of_machine, host_ipc=not wants_own_ipc(state.pod, host.machine_programs))
+    if host.node_root is not None and state.driver.capabilities.is_traced:
+        ipc = host.node_root.directory.with_name(TRACED_IPC)
+        is_shared = wants_nodes_ipc(state.pod, host.machine_programs)
+        spec = replace(spec, private_node=True, node_ipc=str(ipc) if is_shared else '')
     target = container.spec.get('targetContainerName')
     if target:
         running = [r for r in state.records().get(target, ()) if r.running]

@@ -272,7 +272,7 @@ class ClusterSettings(_KindSettings):
     )
     sandbox: str = setting(
         'auto',
-        'How containers run. tracing needs no privilege, and isolates nothing. auto takes it where namespaces '
+        'How containers run. tracing needs no privilege, and is no security boundary. auto takes it where namespaces '
         'cannot run images (auto; namespaces for `kctl server` and `kctl agent`).',
         commands=_IMAGES,
         user_default=True,

@@ -46,7 +46,7 @@ def test_saving_the_checkpoint_again_loses_nothing(release):
 @each_release
 async def test_a_restarted_container_gets_its_device_without_a_call_of_the_plugin(release, env, tmp_path):
     state = state_of(release)
-    config = SimpleNamespace(data_dir=tmp_path, node_mounts=())
+    config = SimpleNamespace(name='n1', data_dir=tmp_path, node_mounts=())
     host = SimpleNamespace(node_root=NodeRoot(config, env, ask=None, machine_id='1', logs=tmp_path / 'logs'))
     container = SimpleNamespace(spec=state.pod['spec']['containers'][0])
     spec, [note] = await Devices(host)(state, container, ContainerSpec('id', 'c', 1, ('sh',), {}, '/', 'log'))

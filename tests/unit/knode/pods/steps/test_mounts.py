@@ -169,7 +169,9 @@ async def test_a_path_of_a_private_node_is_resolved_in_its_root_directory(mounti
 def test_a_traced_node_keeps_the_options_of_a_mount(make_root, tmp_path, option):
     root = make_root(TracedNodeRoot, f'{tmp_path}:/data')
     [mount] = root.container_mounts(Mount('', '/m', **{option: True}), '/data')
-    assert mount == Mount(str(tmp_path.resolve()), '/m', has_data=option != 'is_device', **{option: True})
+    assert mount == Mount(
+        str(tmp_path.resolve()), '/m', is_resolved=True, has_data=option != 'is_device', **{option: True}
+    )
 
 
 def test_a_traced_node_follows_the_link_of_a_volume_inside_itself_but_no_sub_path_out_of_the_volume(
@@ -299,6 +301,15 @@ async def test_a_node_looks_after_its_mounts_before_each_container_that_may_use_
     root.prepare.assert_awaited_once()
 
 
+@pytest.mark.parametrize('host_ipc', [False, True])
+async def test_a_tracer_learns_that_its_node_is_private_and_where_its_pods_share_ipc(start, make_root, host_ipc):
+    root = make_root(TracedNodeRoot)
+    spec = (await start(pod={'hostIPC': host_ipc}, can=TRACED, node={'node_root': root})).spec
+    assert (spec.private_node, spec.node_ipc) == (True, f'{root.directory.parent}/ipc' if host_ipc else '')
+    spec = (await start(pod={'hostIPC': host_ipc}, can=TRACED)).spec
+    assert (spec.private_node, spec.node_ipc) == (False, '')
+
+
 async def test_each_attempt_has_a_termination_file_for_any_user_and_the_last_two_are_kept(start):
     files = []
     for attempt in range(3):
@@ -396,7 +407,7 @@ async def test_a_plugins_devices_lie_in_the_nodes_root_and_its_last_variable_cou
 async def test_on_a_traced_node_a_plugins_device_is_the_machines_file(claiming, make_root):
     root = make_root(TracedNodeRoot)
     started = await claiming({'name': 'gpus'}, device('null', declared=False), node={'node_root': root})
-    assert started.mounts['/dev/null'] == Mount('/dev/null', '/dev/null', is_device=True)
+    assert started.mounts['/dev/null'] == Mount('/dev/null', '/dev/null', is_resolved=True, is_device=True)
 
 
 async def test_a_container_waits_while_the_path_of_a_plugins_device_does_not_resolve(claiming, make_root, tmp_path):
