@@ -27,6 +27,7 @@ with imports.quickly():
     from kctl.verbs.lib.session import COMMAND_LINE_KEY, GLOBAL_OPTIONS, GlobalFlags, for_completion
     from kctl.verbs.lib.suggestions import SuggestingGroup, with_advice
     from kctl.verbs.lib.summaries import HELP_WITHOUT_ARGUMENTS
+    from kubeling.guard.addresses import outside
 
 SECTIONS = {
     'Clusters on this machine': {
@@ -163,6 +164,7 @@ def main(args: Sequence[str] | None = None) -> int:
     """
     if args is not None:
         return _run(list(args), None)
+    outside.leave()
     terminal = Terminal()
     escaping.escape_output()
     code = _run(sys.argv[1:], terminal)

@@ -33,6 +33,7 @@ from knode.images.door.directories import remove_tree, temporary_directory
 from knode.node.errors import os_text
 from kubeling.cluster import release
 from kubeling.cluster.access import environment
+from kubeling.cluster.access.addresses import target_of
 from kubeling.cluster.access.foreground import FORWARDED_SIGNALS
 from kubeling.cluster.directory import lock, supervisors
 from kubeling.cluster.directory.processes import wait_for_exit
@@ -47,6 +48,8 @@ from kubeling.cluster.supervisor import fresh
 from kubeling.cluster.supervisor.pod_ends import kill_pods
 from kubeling.gaps import TEST_CLUSTERS, GapReport, new_collection
 from kubeling.guard import children
+from kubeling.guard.addresses import launcher
+from kubeling.guard.addresses.targets import Target
 from kubeling.guard.discovery import find_own_cluster, servers_in, without_servers
 from kubeling.guard.own import ALLOW_VARIABLE
 from kubeling.guard.variables import with_guard
@@ -57,6 +60,8 @@ GRACE_S = 5.0
 _HOME = 'home'
 """The command's home folder, if the user's has a kubeconfig."""
 _REMEDY = f'Let it load the kubeconfig of KUBECONFIG, or set {ALLOW_VARIABLE}=1. See `kctl help own-cluster`.'
+_Started = tuple[Path, Target | None]
+"""A cluster's kubeconfig and its private addresses."""
 
 
 @dataclass
@@ -98,12 +103,14 @@ class Throwaway:
                 print(f'kubeling: {e}', file=sys.stderr)
 
     def wait_until_ready(self) -> dict[str, str]:
-        """Wait for the cluster, and return the command's environment. Raises ClusterError."""
+        """Wait for the cluster, guard its addresses, and return the command's environment. Raises ClusterError."""
         with self._socket.makefile() as lines:
             outcome, _, detail = lines.readline().rstrip('\n').partition(' ')
         if outcome != 'ready':
             raise ClusterError(detail or 'the cluster ended during its start.')
         ready = json.loads(detail)
+        if ready['target']:
+            launcher.set_targets([Target.from_json(ready['target'])])
         own = {'USE_EXISTING_CLUSTER': 'true', MARK: str(self._folder), GAP_DIRECTORY_VARIABLE: ready['collection']}
         layout = Layout.load(self._folder, self._env)
         if layout and layout.settings.registry:
@@ -165,9 +172,9 @@ class Throwaway:
 
     def _serve(self, peer: socket.socket) -> None:
         try:
-            with self._started() as kubeconfig:
+            with self._started() as (kubeconfig, target):
                 collection = new_collection(self._folder)
-                ready = {'kubeconfig': str(kubeconfig), 'collection': str(collection)}
+                ready = {'kubeconfig': str(kubeconfig), 'collection': str(collection), 'target': target}
                 peer.sendall(f'ready {json.dumps(ready)}\n'.encode())
                 for line in peer.makefile():
                     with suppress(psutil.NoSuchProcess):
@@ -183,7 +190,7 @@ class Throwaway:
             peer.sendall(f'failed {text}\n'.encode())
 
     @contextmanager
-    def _started(self) -> Iterator[Path]:
+    def _started(self) -> Iterator[_Started]:
         given = override(stores=1, port_base=TEST_PORT_BASE) | self.given
         if self.source or self.simulated:
             with_implied(given).values.require_own_control_plane('--from' if self.source else '--pods simulated')
@@ -201,14 +208,14 @@ class Throwaway:
                 requested = given.release
                 layout = preparation.layout_for(self._folder, given, self._env, has_pods_here=not self.simulated)
                 release.leave(layout, requested, self._env, new=True)
-                kubeconfig = stack.enter_context(
-                    _simulated(layout, requested, self.source, self.trust)
+                started = stack.enter_context(
+                    _simulated(layout, requested, self.source, self.trust, 'pod_network' in self.given)
                     if self.simulated
                     else _processes(layout, self._env, progress, origin.launched if origin else launch.launched)
                 )
             except OSError as e:
                 raise ClusterError(f'{os_text(e)}.') from e
-            yield kubeconfig
+            yield started
 
     def _end_command(self) -> None:
         left = _stop([*self._command, *self._marked()], signal.SIGTERM)
@@ -242,7 +249,7 @@ class Throwaway:
 @contextmanager
 def _processes(
     layout: Layout, env: Env, progress: Progress, launched: Callable[..., AbstractContextManager[tuple[Layout, int]]]
-) -> Iterator[Path]:
+) -> Iterator[_Started]:
     owner, _open_until_exit = os.pipe()
     with (
         lock.exclusive_lock(layout, env) as held,
@@ -253,11 +260,13 @@ def _processes(
         for table in asyncio.run(status.capabilities(placed, env)):
             if NO_IMAGES in table:
                 print(f'kubeling: this cluster runs no images of registries.\n{table}', file=sys.stderr)
-    yield layout.kubeconfig
+    yield layout.kubeconfig, target_of(placed)
 
 
 @contextmanager
-def _simulated(layout: Layout, requested: RequestedChoice, source: Path | None, trust: bool) -> Iterator[Path]:
+def _simulated(
+    layout: Layout, requested: RequestedChoice, source: Path | None, trust: bool, names_network: bool
+) -> Iterator[_Started]:
     with imports.quickly():
         from kubeling.testing import Cluster, UsageError  # noqa: PLC0415 — imports every component
 
@@ -283,14 +292,14 @@ def _simulated(layout: Layout, requested: RequestedChoice, source: Path | None, 
                 nodes=layout.settings.nodes,
                 stores=layout.settings.stores,
                 kubernetes=requested.release or '',
-                pod_network=layout.settings.pod_network if source else None,
+                pod_network=layout.settings.pod_network if names_network else None,
                 from_file=source,
                 trust=trust,
             )
             running = stack.enter_context(made)
         except UsageError as e:
             raise ClusterError(str(e)) from e
-        yield running.kubeconfig
+        yield running.kubeconfig, made._world.site.target
 
 
 def _stop(roots: Iterable[psutil.Process], number: signal.Signals) -> list[psutil.Process]:

@@ -3,6 +3,7 @@
 `discovery` finds that cluster's servers, and `own` describes them. `connections` refuses them in one Python process.
 `children` passes the guard on to other processes, in which `startup` and `child` install it.
 `kubeling.testing.guarding` decides when it applies to the test's process.
+`addresses` guards the other direction: what answers at the addresses of the test's cluster.
 
 A child's Python may lack Kubeling. So `child` and what it imports need only the standard library of Python 3.9,
 and import each other by relative names.

@@ -26,6 +26,7 @@ SLOT_BYTES = 8192
 MEMORY_BYTES = 16_384 * SLOT_BYTES
 
 Topic = Literal[
+    'monitor',
     'started',
     'failed',
     'untraced',
@@ -59,6 +60,8 @@ class MonitorPlan(NamedTuple):
     dns_port: int = 0
     own_servers: Sequence[tuple[str, int]] = ()
     """The servers of the user's own cluster, which the command must not reach."""
+    door: int = 0
+    """The descriptor of a door to the guard of private addresses; 0 if no cluster has any."""
 
 
 class SharedMemory:

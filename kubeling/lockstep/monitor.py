@@ -11,6 +11,7 @@ import signal
 import sys
 from typing import TYPE_CHECKING, NoReturn
 
+from kubeling.guard.addresses import outside
 from kubeling.lockstep.contract import WAKE_SIGNAL, MonitorPlan, SharedMemory, Topic
 
 if TYPE_CHECKING:
@@ -30,6 +31,9 @@ class Monitor:
             os.set_inheritable(descriptor, False)
         with open(shared, 'rb', closefd=False) as file:
             self._plan = MonitorPlan(*json.load(file))
+        if self._plan.door:
+            os.set_inheritable(self._plan.door, False)
+        self._report('monitor', os.getpid())
         self._engine: CommandEngine | None = None
         refusal = _refusal()
         if refusal:
@@ -114,6 +118,7 @@ def _refusal() -> str:
 
 
 def main() -> NoReturn:
+    outside.leave()
     with contextlib.suppress(ConnectionError):  # the test has gone
         Monitor(int(sys.argv[1]), int(sys.argv[2])).run()
     os._exit(0)

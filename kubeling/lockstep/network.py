@@ -2,6 +2,7 @@
 
 A pod listens at free ports of the loopback address in place of those that it asks for. It reaches only localhost, and
 the test's name server. This keeps accidents on the machine; it is no isolation.
+Any other command asks the test where a connection to a private address of its cluster goes.
 """
 
 import errno
@@ -11,9 +12,11 @@ import struct
 from kcore.ip import IPV6, Family, join_address
 from kcore.tracing import seccomp
 from kcore.tracing.answers import PROCEED, Answer, InjectedCall, Steps
+from kcore.tracing.notifications import socket_kind
 from kcore.tracing.system import UTS_FIELD_BYTES
 from knode.node.linux import sockaddr
 from knode.node.linux.loopback import Endpoint
+from kubeling.guard.addresses import door
 from kubeling.lockstep.contract import API_HOST, MonitorPlan, Report
 from kubeling.lockstep.threads import CommandThread, Handler
 
@@ -37,8 +40,10 @@ class Network:
         self._bound: dict[int, Endpoint] = {}
         """The real endpoint of each port that the pod has bound."""
         self.calls: dict[str, Handler] = {'connect': self._connect}
+        self._door = socket.socket(fileno=plan.door) if plan.door else None
         if plan.hostname:
             self.calls |= {'bind': self._bind, 'uname': self._uname}
+        if plan.hostname or plan.door:
             self.calls |= dict.fromkeys(('sendto', 'sendmsg', 'sendmmsg'), self._send)
 
     def rules(self) -> list[bytes]:
@@ -78,12 +83,21 @@ class Network:
         if port not in self._bound and self._is_own_cluster(host, port):
             self._report('own cluster', (host, port))
             return -errno.ECONNREFUSED
-        if self._plan.hostname:
-            real = self._destination(host, port)
-            if not real:
-                return -errno.ECONNREFUSED
+        real = self._destination(host, port) if self._plan.hostname else self._routed(t, host, port)
+        if not real:
+            return -errno.ECONNREFUSED
+        if real != (host, port):
             _change_address(t, family, real)
         return self._dial(t, family)
+
+    def _routed(self, t: CommandThread, host: str, port: int) -> Endpoint | None:
+        """The real endpoint for one that a command without a pod dials; None if it is refused."""
+        if self._door is None or host in _LOCAL:
+            return host, port
+        own_port = door.ask(self._door, 'route', socket_kind(t.tid, t.arguments[0] & 0xFFFFFFFF), host, port)
+        if own_port == door.REFUSED:
+            return None
+        return (host, port) if own_port is None else (_LOCALHOST, own_port)
 
     def _is_own_cluster(self, host: str, port: int) -> bool:
         own_hosts = [own_host for own_host, own_port in self._plan.own_servers if own_port == port]
@@ -108,6 +122,8 @@ class Network:
         if family is None:
             return PROCEED
         host, port = sockaddr.decode(family, data)
+        if not self._plan.hostname:
+            return PROCEED if self._routed(t, host, port) == (host, port) else -errno.ECONNREFUSED
         if host in _LOCAL and port != _DNS_PORT:
             return PROCEED
         self._report('refused', join_address(host, port))

@@ -61,7 +61,7 @@ class Api(Machine):
                 await self.may_work.wait()
                 for name, background in server.background().items():
                     tasks.start_restarting(group, name, background, self.env)
-                await endpoints.keep(server.own, server.config.listen)
+                await endpoints.keep(server.own, server.config.advertise or server.config.listen)
         finally:
             await server.close()
 

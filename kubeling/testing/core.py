@@ -93,7 +93,7 @@ class Cluster(Access):
         snapshot:   start from this state, with the options of the cluster that it was taken from.
         patch_time: let `time.time()` and `datetime.now()` of this process follow the cluster's clock.
         allow_unmatched:  see the method of this name.
-        pod_network:  `private` gives pods and Services private addresses, and each node of process pods a network.
+        pod_network:  `private`, the default of process pods, or `loopback`. Simulated ones get unreachable addresses.
         ip_family:  the addresses of pods and Services. `ipv6` and `dual` imply the private network.
         kubernetes: the release to serve, such as `'1.35'`; by default the newest. With a snapshot it is an upgrade.
         devices:    the devices of each node for ResourceClaims, such as `'gpu=2'`.
@@ -112,7 +112,7 @@ class Cluster(Access):
             skip_idle,
             settings or {},
             patch_time,
-            pod_network or ('loopback' if ip_family == 'ipv4' else 'private'),
+            pod_network or (None if ip_family == 'ipv4' else 'private'),
             kubernetes,
             devices,
             ip_family=ip_family,
@@ -122,7 +122,7 @@ class Cluster(Access):
             from kubeling.testing.saved import shaped  # noqa: PLC0415 — most tests have no file
 
             shape = shaped(shape, Path(from_file), trust=trust, nodes=nodes, pod_network=pod_network)
-        if snapshot is not None and shape != Shape(kubernetes=kubernetes):
+        if snapshot is not None and shape != Shape(pod_network=None, kubernetes=kubernetes):
             raise UsageError(
                 'a snapshot brings its own options; it takes only seed, pace, allow_unmatched and kubernetes'
             )
@@ -183,7 +183,7 @@ class Cluster(Access):
             )
             self.namespace = self._namespace
             if not self._is_template:  # a template boots while the test's threads may be reading KUBECONFIG
-                cleanup.enter_context(guarding.guarded(self.kubeconfig))
+                cleanup.enter_context(guarding.guarded(self.kubeconfig, target=site.target))
                 cleanup.enter_context(pointing_at(self.kubeconfig))
             if shape.patch_time:
                 cleanup.enter_context(systemtime.following(self.clock))

@@ -20,11 +20,13 @@ from weakref import WeakKeyDictionary
 from kubeling.cluster.access.environment import child_environment, set_variables
 from kubeling.folders import test_folder
 from kubeling.guard import children, variables
+from kubeling.guard.addresses import launcher
+from kubeling.guard.addresses.targets import Target
 from kubeling.guard.connections import Guard, wrap
 from kubeling.guard.discovery import find_own_cluster, merged, servers_in, without_servers
 from kubeling.guard.hooks import GuardHooks
 from kubeling.guard.own import ALLOW_VARIABLE, Endpoint, OwnCluster
-from kubeling.testing import other_programs, sockets
+from kubeling.testing import cuts, other_programs, sockets
 from kubeling.testing.beside import fail_operator, with_advice
 from kubeling.testing.errors import OwnClusterRefused, own_cluster_message, users_line
 
@@ -40,6 +42,7 @@ class _Block:
     is_guarding: bool
     own: OwnCluster
     """What was in force when the block began."""
+    target: Target | None
 
 
 class _State:
@@ -64,15 +67,18 @@ _of_context: ContextVar[Guard | None] = ContextVar('guard')
 
 
 @contextmanager
-def guarded(kubeconfig: Path | None = None, *, earlier: Mapping[str, str] | None = None) -> Iterator[None]:
+def guarded(
+    kubeconfig: Path | None = None, *, target: Target | None = None, earlier: Mapping[str, str] | None = None
+) -> Iterator[None]:
     """Refuse the user's own cluster during the block. Blocks may end in any order.
 
     kubeconfig:  that of a test cluster, whose servers stay reachable.
+    target:      its private addresses, at which nothing else is to answer.
     earlier:     an environment that was in force before the present one.
     """
     with _state.lock:
         found = find_own_cluster(os.environ, *filter(None, [earlier]))
-        block = _Block(kubeconfig, not _state.is_for_some_tests, _without_test_clusters(found))
+        block = _Block(kubeconfig, not _state.is_for_some_tests, _without_test_clusters(found), target)
         _state.blocks.append(block)
         _update()
     try:
@@ -137,6 +143,7 @@ def _test_servers() -> set[Endpoint]:
 
 def _update() -> None:
     is_guarding = any(block.is_guarding for block in _state.blocks)
+    launcher.set_targets([block.target for block in _state.blocks if block.target and is_guarding])
     own = _without_test_clusters(merged(block.own for block in _state.blocks))
     if is_guarding and own.servers:
         own = own._replace(report=str(_folder() / _REPORT))
@@ -188,7 +195,7 @@ def _cut_open_connections() -> None:
     if own:
         for connection in sockets.connections():
             if own.may_be_behind(connection.peer) and connection.peer not in _test_servers():
-                connection.cut()
+                cuts.cut(connection)
 
 
 def _start_thread(start: Callable[[threading.Thread], None], thread: threading.Thread) -> None:
@@ -275,6 +282,7 @@ def raise_refusals(failure: BaseException | None = None) -> None:
     __tracebackhide__ = True
     if not isinstance(failure, Exception | None):
         return
+    cuts.explain(failure)
     with _state.lock:
         attempts = [*_state.refusals, *_take_refusals_of_children()]
         _state.refusals.clear()

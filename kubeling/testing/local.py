@@ -14,16 +14,19 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from kcore.env import RealDisk
+from kcore.env import Env, RealDisk
 from kcore.features.gates import DEFAULT
 from kubeling.cluster.access.environment import child_environment
-from kubeling.cluster.settings.model import CONTROL_PLANE_VARIABLE, LOOPBACK, PRIVATE, PROGRAMS_VARIABLE, UPSTREAM
+from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.model import CONTROL_PLANE_VARIABLE, PRIVATE, PROGRAMS_VARIABLE, UPSTREAM
 from kubeling.folders import test_folder
 from kubeling.gaps import TEST_CLUSTERS
+from kubeling.guard.addresses.targets import Target
 from kubeling.testing import guarding
 from kubeling.testing.clients import selection
 from kubeling.testing.clock import Duration, seconds
 from kubeling.testing.errors import failure_of_command
+from kubeling.testing.network import default_network
 
 COMMAND_TIMEOUT_S = 120.0
 """The time limit of one `kctl` command."""
@@ -31,7 +34,6 @@ _UPSTREAM_UP_TIMEOUT_S = 900.0
 """The limit for a start with upstream's control plane, which may have to pull its programs first."""
 _USUAL: Mapping[str, object] = {
     'nodes': 1,
-    'pod-network': LOOPBACK,
     'kubernetes-version': DEFAULT.release,
     'feature-gates': '',
     'runtime-config': '',
@@ -142,7 +144,7 @@ def local_cluster(
     """Start a cluster, and delete it at the end of the block.
 
     nodes:       1 by default.
-    pod_network: as the option of `kctl cluster up`. The user's own default does not apply to tests.
+    pod_network: as the option of `kctl cluster up`; by default `private`, whatever the user's own default is.
     ip_family:   `ipv4`, `ipv6` or `dual`. The last two imply the private network.
     kubernetes:  the release to serve; by default the newest.
     from_file:   a file of `kctl cluster save`, whose settings are then the defaults. trust: as `--trust`.
@@ -157,6 +159,8 @@ def local_cluster(
         pod_network = pod_network or PRIVATE
     implied = UPSTREAM if os.environ.get(PROGRAMS_VARIABLE) else None
     control_plane = control_plane or os.environ.get(CONTROL_PLANE_VARIABLE) or implied
+    if control_plane != UPSTREAM:
+        pod_network = pod_network or default_network()
     given = {
         'control-plane': control_plane,
         'ip-family': ip_family,
@@ -169,7 +173,7 @@ def local_cluster(
     }
     usual = {'from': os.fspath(from_file)} if from_file is not None else _USUAL
     if control_plane == UPSTREAM:
-        usual = {name: value for name, value in usual.items() if name not in {'pod-network', 'kubernetes-version'}}
+        usual = {name: value for name, value in usual.items() if name != 'kubernetes-version'}
     options = {**usual, **{name: value for name, value in given.items() if value is not None}}
     shape = [*(f'--{name}={value}' for name, value in options.items()), '--with-parent']
     if trust:
@@ -179,7 +183,7 @@ def local_cluster(
         made = LocalCluster(folder / 'cluster')
         where = ('--data-dir', str(made.data))
         made._run(('cluster', 'up', *where, *shape, *flags), None, limit_s)
-        with guarding.guarded(made.kubeconfig):
+        with guarding.guarded(made.kubeconfig, target=_target(made)):
             try:
                 with _as_default(made):
                     yield made
@@ -190,6 +194,12 @@ def local_cluster(
                 TEST_CLUSTERS.report.add_cluster(RealDisk(), made.data)
             made.kctl('cluster', 'delete', '--yes', *where)
         guarding.raise_refusals()
+
+
+def _target(cluster: LocalCluster) -> Target | None:
+    from kubeling.cluster.access.addresses import target_of  # noqa: PLC0415 — `Cluster()` need not load it
+
+    return target_of(Layout.load_or_default(cluster.data, Env.real()))
 
 
 def _as_default(cluster: LocalCluster) -> contextlib.AbstractContextManager[None]:

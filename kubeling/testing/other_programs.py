@@ -1,12 +1,11 @@
-"""Refuses this process's connections to a test cluster's addresses at which another program would answer.
+"""Keeps this process from reaching anything but a test cluster at that cluster's addresses.
 
-A test cluster has addresses in 127.0.0.0/8. A program that listens on all addresses, such as the developer's own
-database, answers at each of them.
+A TCP connection to a private address is led to its pod. At a loopback address, a program that listens on all
+addresses would answer, so that connection is refused, and fails the test. See `kubeling.guard.addresses`.
 """
 
 import errno
 import inspect
-import os
 import socket
 import sys
 from collections.abc import Callable, Iterator
@@ -14,16 +13,15 @@ from contextlib import contextmanager
 from functools import cache
 from typing import Any
 
-import psutil
-
 from kcore.ip import IPV4, join_address
-from kcore.ports import bind_error, spare_address
+from kubeling.cluster.settings.layout import LOCALHOST
+from kubeling.guard.addresses import programs, routing
+from kubeling.guard.addresses.targets import NOWHERE
 from kubeling.guard.connections import wrap
 from kubeling.testing.errors import UsageError, users_line
 
-_OF_CLUSTERS = range(64, 224)
-"""The second octets of the clusters' addresses; see `kubeling.cluster.settings.layout`."""
-_WILDCARDS = (IPV4.wildcard, '::')
+_SIMULATED = "is an address of a test cluster whose pods are simulated, and serve nothing. pods='process' runs them."
+_NOT_ACCEPTED = 'is an address of the test cluster. A test reaches only a TCP port at which a pod listens.'
 _EVENTS = frozenset({'socket.connect', 'socket.sendto', 'socket.sendmsg'})
 _REFUSALS_MAX = 20
 
@@ -58,6 +56,8 @@ def raise_refusals(failure: BaseException | None) -> None:
 @cache
 def _install() -> None:
     sys.addaudithook(_audit)
+    wrap(socket.socket, 'connect', _connect)
+    wrap(socket.socket, 'connect_ex', _connect_ex)
 
 
 def _audit(event: str, args: tuple[Any, ...]) -> None:
@@ -65,45 +65,58 @@ def _audit(event: str, args: tuple[Any, ...]) -> None:
         _check(args[0].type, *args[1][:2])
 
 
+def _connect(connect: Callable[..., None], sock: socket.socket, address: Any) -> None:
+    connect(sock, _led(sock, address))
+
+
+def _connect_ex(connect: Callable[..., int], sock: socket.socket, address: Any) -> int:
+    try:
+        return connect(sock, _led(sock, address))
+    except ConnectionRefusedError:
+        return errno.ECONNREFUSED
+
+
 def _connect_uvloop(
     connect: Callable[..., Any], loop: object, factory: object, host: object = None, port: Any = None, **options: Any
 ) -> Any:
+    own_port = _port_of_relay(socket.SOCK_STREAM, host, port)
+    if own_port:
+        name = {'server_hostname': options.get('server_hostname') or host} if options.get('ssl') else {}
+        return connect(loop, factory, LOCALHOST, own_port, **options | name)
     if _blocks:
         _check(socket.SOCK_STREAM, host, port)
     return connect(loop, factory, host, port, **options)
 
 
+def _led(sock: socket.socket, address: Any) -> Any:
+    """The address that a socket connects to in place of the given one."""
+    own_port = _port_of_relay(sock.type, *address[:2]) if isinstance(address, tuple) and len(address) > 1 else 0
+    if not own_port:
+        return address
+    return LOCALHOST if sock.family == IPV4.domain else f'::ffff:{LOCALHOST}', own_port
+
+
+def _port_of_relay(kind: int, host: object, port: Any) -> int:
+    """The port of localhost that leads to a private address; 0 for any other, and for one that `_check` refuses."""
+    address = _plain(host)
+    if not (address and routing.has_targets() and routing.target_of(address, port)):
+        return 0
+    return routing.route(kind, address, int(port)) or 0
+
+
+def _plain(host: object) -> str:
+    return host.removeprefix('::ffff:') if isinstance(host, str) else ''
+
+
 def _check(kind: int, host: object, port: Any) -> None:
-    address = host.removeprefix('::ffff:') if isinstance(host, str) else ''
-    if not (address.startswith('127.') and IPV4.is_address(address) and IPV4.pack(address)[1] in _OF_CLUSTERS):
-        return
-    if kind not in {socket.SOCK_STREAM, socket.SOCK_DGRAM} or not _leads_to_other(kind, address, int(port)):
+    address = _plain(host)
+    target = routing.target_of(address, port) if routing.has_targets() else None
+    if target or (address.startswith(NOWHERE) and IPV4.is_address(address)):
+        why = _NOT_ACCEPTED if target and target.agents else _SIMULATED
+        raise ConnectionRefusedError(errno.ECONNREFUSED, f'Connection refused: {join_address(address, port)} {why}')
+    if not (programs.is_of_cluster(address) and programs.leads_to_other(kind, address, int(port))):
         return
     origin = users_line(inspect.currentframe())
     if len(_refusals) < _REFUSALS_MAX:
         _refusals[f'a connection to {join_address(address, port)}{f", at {origin}" if origin else ""}'] = None
     raise ConnectionRefusedError(errno.ECONNREFUSED, 'another program of this machine has the port')
-
-
-def _leads_to_other(kind: int, address: str, port: int) -> bool:
-    if bind_error(kind, spare_address(), port) not in {errno.EADDRINUSE, errno.EACCES}:
-        return False
-    sockets = psutil.net_connections('tcp' if kind == socket.SOCK_STREAM else 'udp')
-    servers = [one for one in sockets if one.laddr and one.laddr.port == port and not one.raddr]
-    if any(one.laddr[0] in {address, f'::ffff:{address}'} for one in servers if one.laddr):
-        return False
-    return any(one.laddr[0] in _WILDCARDS and not _belongs_to_test(one.pid) for one in servers if one.laddr)
-
-
-def _belongs_to_test(pid: int | None) -> bool:
-    """Whether a process is this one, a descendant or a pod's. Another user's has no known id."""
-    from knode.runtime.door.shims import CONTAINER_VARIABLE  # noqa: PLC0415 — Linux only, and slow to import
-
-    if pid is None:
-        return False
-    try:
-        process = psutil.Process(pid)
-        is_ours = os.getpid() in (one.pid for one in (process, *process.parents()))
-        return is_ours or CONTAINER_VARIABLE in process.environ()
-    except psutil.Error:
-        return False

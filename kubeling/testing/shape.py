@@ -7,9 +7,11 @@ from pathlib import Path
 from typing import Any, Literal
 
 from kcore.features.choice import ReleaseChoice, RequestedChoice
+from kcore.ip import IPV4_LOOPBACK_PREFIX
 from kubeling.cluster.settings.declaration import Setting
-from kubeling.cluster.settings.model import PRIVATE, SETTINGS, ClusterSettings, PodNetwork
+from kubeling.cluster.settings.model import LOOPBACK, PRIVATE, SETTINGS, ClusterSettings, PodNetwork
 from kubeling.cluster.settings.overrides import Overrides, override
+from kubeling.guard.addresses.targets import NOWHERE
 from kubeling.testing.errors import UsageError, as_usage
 
 
@@ -36,7 +38,8 @@ class Shape:
     skip_idle: bool = True
     settings: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     patch_time: bool = False
-    pod_network: PodNetwork = ClusterSettings().pod_network
+    pod_network: PodNetwork | None = ClusterSettings().pod_network
+    """None chooses addresses that the machine does not share."""
     kubernetes: str = ''
     devices: str | Sequence[str | Mapping[str, Any]] = ()
     from_file: Source | None = None
@@ -76,10 +79,16 @@ class Shape:
     @property
     def overrides(self) -> Overrides:
         """The options that are settings of every cluster."""
+        network = self.pod_network or PRIVATE
         programs = override(machine_programs=self.machine_programs) if self.machine_programs else Overrides()
         return programs | override(
-            nodes=self.nodes, stores=self.stores, pod_network=self.pod_network, ip_family=self.ip_family, pace=self.pace
+            nodes=self.nodes, stores=self.stores, pod_network=network, ip_family=self.ip_family, pace=self.pace
         )
+
+    @property
+    def simulated_prefix(self) -> str:
+        """The start of the addresses of simulated nodes, and unless the network is private, of all others."""
+        return IPV4_LOOPBACK_PREFIX if self.pod_network == LOOPBACK else NOWHERE
 
     @property
     def node_names(self) -> list[str]:

@@ -22,7 +22,7 @@ from kcore.contracts.simulation import SIMULATOR_USER
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.env.net import BACKLOG
-from kcore.ip import IPV6, families_of, join_address
+from kcore.ip import IPV6, families_of, ip_ranges, join_address
 from kcore.settings import Config, explain
 from knode.agent import simulated_machine
 from knode.node.config import NodeConfig
@@ -32,9 +32,12 @@ from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE, SETTINGS
 from kubeling.cluster.settings.overrides import Overrides, override, with_programs
 from kubeling.folders import test_folder
 from kubeling.gaps import TEST_CLUSTERS
+from kubeling.guard.addresses import launcher
+from kubeling.guard.addresses.targets import NOWHERE, Target
 from kubeling.testing import dials
 from kubeling.testing.authority import admin_key_pair, key_files
 from kubeling.testing.errors import UsageError
+from kubeling.testing.network import default_network
 from kubeling.testing.shape import Shape
 
 API = ('127.255.0.1', 6443)
@@ -61,6 +64,16 @@ def _asked_stand_ins() -> Overrides:
     return given
 
 
+def _routed(*ranges: str) -> Target | None:
+    """Those ranges of simulated pods and Services that could lead to another host."""
+    try:
+        networks = [network for text in ranges for network in ip_ranges(text, strict=False)]
+    except ValueError:  # the component's settings refuse it, and say why
+        return None
+    routed = tuple(str(network) for network in networks if not (network.is_loopback or network.is_multicast))
+    return Target(routed) if routed else None
+
+
 class Site:
     def __init__(self, shape: Shape, cleanup: ExitStack) -> None:
         self._shape = shape
@@ -72,6 +85,9 @@ class Site:
         for name, content in {**key_files(), 'tokens': self._token_file()}.items():
             (self._pki / name).write_bytes(content)
         self._port = 0
+        self.is_private = shape.pod_network == PRIVATE
+        self.target: Target | None = None
+        """The addresses that the machine would send to its router."""
         self._settings = self._of_processes(cleanup) if shape.pods == 'process' else self._of_simulation()
         self.socket = cleanup.enter_context(socket.create_server((LOCALHOST, self._port), backlog=BACKLOG))
         cleanup.enter_context(dials.watching(self.socket.getsockname()))
@@ -172,9 +188,11 @@ class Site:
     def _of_simulation(self) -> dict[str, dict[str, Any]]:
         pki = self._pki
         unused = self.folder / 'kubeconfig'
+        prefix = self._shape.simulated_prefix
         found: dict[str, dict[str, Any]] = {
             'api-1': {
                 'listen': join_address(*API),
+                'service_cidr': f'{prefix}96.0.0/16',
                 'tls_cert': pki / 'api-1.crt',
                 'tls_key': pki / 'api-1.key',
                 'client_ca': pki / 'ca.crt',
@@ -184,10 +202,14 @@ class Site:
             'manager-1': {
                 'kubeconfig': unused,
                 'identity': 'manager-1',
+                'cluster_cidr': f'{prefix}64.0.0/16',
+                'load_balancer_cidr': f'{prefix}192.0.0/16',
                 'cluster_signing_cert_file': pki / 'ca.crt',
                 'cluster_signing_key_file': pki / 'ca.key',
             },
         }
+        if prefix == NOWHERE:  # the endpoint of the Service `kubernetes`
+            found['api-1']['advertise'] = join_address(f'{NOWHERE}255.0.1', API[1])
         ranges = self._named_ranges().values
         named = ranges.pod_range or ranges.service_range
         families = families_of(named) if named else IP_FAMILIES[self._shape.ip_family]
@@ -196,12 +218,17 @@ class Site:
             found['api-1']['service_cidr'] = default_ranges(SERVICE_CIDRS, families)
             found['manager-1']['cluster_cidr'] = pods
         for n, name in enumerate(self._shape.node_names, 1):
-            own = {'name': name, 'kubeconfig': unused, 'data_dir': self.folder / name, 'listen': f'127.128.0.{n}:10250'}
-            found[name] = {**simulated_machine.SETTINGS, **own, 'cluster_cidr': pods}
+            own = {'name': name, 'kubeconfig': unused, 'data_dir': self.folder / name, 'cluster_cidr': pods}
+            found[name] = {**simulated_machine.SETTINGS, **own, 'listen': f'{prefix}128.0.{n}:10250'}
+        self.target = _routed(
+            ranges.pod_range or found['manager-1']['cluster_cidr'],
+            ranges.service_range or found['api-1']['service_cidr'],
+        )
         return found
 
     def _of_processes(self, cleanup: ExitStack) -> dict[str, dict[str, Any]]:
         """Claims a block of loopback addresses, and takes the settings of `kctl cluster up`."""
+        from kubeling.cluster.access.addresses import target_of  # noqa: PLC0415
         from kubeling.cluster.directory import claims  # noqa: PLC0415 — Linux only
         from kubeling.cluster.lifecycle import ports  # noqa: PLC0415 — Linux only
         from kubeling.cluster.plan import ClusterPlan  # noqa: PLC0415
@@ -216,18 +243,23 @@ class Site:
         given |= with_programs(given | of_nodes).only('machine_programs')
         if self._shape.ip_family != 'ipv4':
             given |= self._named_ranges()
+        if self._shape.pod_network is None:
+            given |= override(pod_network=default_network())
         if TEST_CLUSTERS.policy.needs_file_permissions:
             given = sandbox.with_file_permissions(given)
         layout = Layout(self.folder).changed(given | override(stores=1))  # the store runs in this process
         try:
             layout = network.chosen(layout, given)
-            network.require_namespaces(layout)
+            if self._shape.pod_network and not launcher.is_filtered():
+                network.require_namespaces(layout)
         except ClusterError as e:
             raise UsageError(str(e)) from None
         with claims.address_lock():
             layout = ports.choose(layout, env, movable=True)
             cleanup.enter_context(claims.held(layout, env))
         self._port = layout.address('api', 1)[1] if nodes else 0
+        self.is_private = layout.settings.is_private
+        self.target = target_of(layout)
         plan = ClusterPlan(layout, env)
         plan.prepare()
         models: dict[str, type[Config]] = {'api': ApiConfig, 'manager': ControlConfig, 'node': NodeConfig}

@@ -38,6 +38,17 @@ def connections() -> Iterator[Connection]:
                     yield Connection(duplicate, *(Endpoint(normal_host(end[0]), end[1]) for end in ends))
 
 
+def inodes() -> set[int]:
+    """Those of all open sockets, also of the ones that are no longer connected."""
+    found = set()
+    for name in os.listdir('/dev/fd'):
+        with suppress(OSError):  # it was closed meanwhile
+            status = os.fstat(int(name))
+            if stat.S_ISSOCK(status.st_mode):
+                found.add(status.st_ino)
+    return found
+
+
 def _duplicate(descriptor: int) -> socket.socket | None:
     if not stat.S_ISSOCK(os.fstat(descriptor).st_mode):
         return None

@@ -20,9 +20,10 @@ from kcore.env.connector import connect, new_protocol
 from kcore.env.net import ProtocolFactory, RealNetwork
 from kcore.env.simulated.net import SimNetwork, Switch, pool_options
 from kcore.features.gates import DEFAULT, Gates
-from kcore.ip import ip_address, ip_range, join_address
+from kcore.ip import ip_address, ip_range, join_address, within
 from kcore.meta.gvk import Resource
 from knode.runtime.scripts import SimulatedProgram
+from kubeling.guard.addresses.targets import NOWHERE
 from kubeling.testing.clock import Clock
 from kubeling.testing.mistakes import Ledger, awaited
 from kubeling.testing.shape import Shape
@@ -84,6 +85,9 @@ class World:
             return False
         if self.shape.pods == 'process':
             return address in _CONTROL_PLANE
+        target = self.site.target
+        if host.startswith(NOWHERE) or (target and within(host, map(ip_range, target.ranges))):
+            return True
         return address.version == 4 and address.is_loopback and address not in _THIS_MACHINE
 
 

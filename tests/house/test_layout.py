@@ -9,6 +9,7 @@ from tests.support.paths import ROOT, SUITES, TESTS
 FOLDERS = ('house', 'unit', 'servers', 'processes')
 OTHER_LOOPS = ('asyncio.run', 'asyncio.new_event_loop', 'uvloop.run', 'uvloop.new_event_loop')
 USERS_PROGRAMS = {
+    'tests/processes/testing/test_addresses.py',
     'tests/processes/testing/test_other_programs.py',
     'tests/servers/testing/test_guard.py',
     'tests/servers/testing/test_lifetime.py',

@@ -19,6 +19,7 @@ with imports.quickly():
     from knode.agent.main import run
     from knode.node.config import NodeConfig
     from kubeling.cluster.supervisor.pod_ends import kill_pods
+    from kubeling.guard.addresses import outside
 
 CHECK_S = 1.0
 
@@ -42,4 +43,5 @@ def main(config: NodeConfig) -> int:
 
 
 if __name__ == '__main__':
+    outside.leave()
     sys.exit(main(NodeConfig(**json.loads(sys.argv[1]))))

@@ -15,6 +15,7 @@ from kubeling.finder.running import flaws
 from kubeling.finder.running.claims import lost_claims
 from kubeling.finder.running.cluster import FinderCluster
 from kubeling.finder.running.objects import Tracker, is_election
+from kubeling.guard.addresses.targets import NOWHERE
 from kubeling.testing import Call, Process, Write
 from kubeling.testing.site import TESTER
 
@@ -255,7 +256,7 @@ class Recorder:
         """Whether `HOST:PORT` means a pod or a Service, and not the Internet."""
         host, _, port = address.rpartition(':')
         if re.fullmatch(r'[\d.]+', host):
-            return port != '53' and host.startswith('127.') and not host.startswith('127.0.0.')
+            return port != '53' and host.startswith((NOWHERE, '127.')) and not host.startswith('127.0.0.')
         items = (*self._before.values(), *self.state.values())
         names = {item.key.name for item in items if item.key.resource in {'pods', 'services'}}
         return host.partition('.')[0] in names

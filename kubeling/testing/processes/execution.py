@@ -16,6 +16,7 @@ from pathlib import Path
 from kcore import linux
 from kcore.env.readiness import watch_readable
 from kcore.sim.live import LiveLoop
+from kubeling.guard.addresses import launcher
 from kubeling.guard.own import Endpoint, normal_host
 from kubeling.lockstep.contract import MEMORY_BYTES, WAKE_SIGNAL, MonitorPlan, SharedMemory
 from kubeling.testing.clock import Clock
@@ -95,6 +96,8 @@ class Execution:
         with ExitStack() as cleanup, ExitStack() as passed:
             if plan.hostname:
                 plan = plan._replace(dns_port=cleanup.enter_context(name_server(listeners.refused)))
+            elif door := launcher.new_door():
+                plan = plan._replace(door=passed.enter_context(door).fileno())
             shared = _shared_file(plan, passed)
             if plan.virtual and sys.platform == 'linux':
                 memory = cleanup.enter_context(closing(SharedMemory(shared)))
@@ -110,11 +113,13 @@ class Execution:
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
-                pass_fds=(channel, shared),
+                pass_fds=(channel, shared, plan.door) if plan.door else (channel, shared),
                 cwd=cwd,
                 start_new_session=True,
             )
             self._cleanup = cleanup.pop_all()
+        self._monitor_pid = self._monitor.pid
+        """That of the process which traces. Under the filter of an outer test, `_monitor` only stands in for it."""
         if self._pacer:
             self._pacer.threads.add(self._monitor.pid, self._monitor.pid)
         else:
@@ -139,7 +144,7 @@ class Execution:
             loop.outside.add_job(running, still_s)
 
     def _wake(self) -> None:
-        os.kill(self._monitor.pid, WAKE_SIGNAL)
+        os.kill(self._monitor_pid, WAKE_SIGNAL)
 
     def _finish(self) -> None:
         """Clean up after the monitor, which closes its channel only as it exits."""
@@ -153,6 +158,10 @@ class Execution:
 
     def _reported(self, line: bytes) -> None:
         match json.loads(line):
+            case 'monitor', pid if self._pacer:
+                self._pacer.threads.remove(self._monitor_pid)
+                self._pacer.threads.add(pid, pid)
+                self._monitor_pid = pid
             case 'started', pid:
                 self.pid = pid
                 self.started.set()

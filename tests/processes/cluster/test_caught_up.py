@@ -81,7 +81,7 @@ def test_the_first_request_after_the_wait_passes_dns_proxy_and_ingress(new_clust
 
 
 async def test_a_test_cluster_waits_for_the_proxy_of_its_real_agent():
-    async with Cluster(pods='process', nodes=1, settings={'node': OFFLINE_NODE}) as cluster:
+    async with Cluster(pods='process', nodes=1, pod_network='loopback', settings={'node': OFFLINE_NODE}) as cluster:
         await cluster.apply(POD)
         await cluster.eventually('pod/web', 'Ready')
         cluster.faults.add(watch='delay', delay='1s', resource='endpointslices', user='system:node:node-1')

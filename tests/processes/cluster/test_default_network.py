@@ -43,7 +43,7 @@ def test_the_variable_decides_only_for_a_new_cluster(new_cluster):
     assert range_of(cluster) == '127'
 
 
-@pytest.mark.parametrize(('pods', 'first'), [('process', '10'), ('simulated', '127')])
+@pytest.mark.parametrize(('pods', 'first'), [('process', '10'), ('simulated', '238')])
 def test_a_run_has_them_only_with_real_pods(new_cluster, pods, first):
     ask = 'kctl', 'get', 'service', 'kubernetes', '-o', 'jsonpath={.spec.clusterIP}'
     assert new_cluster().kctl('cluster', 'run', f'--pods={pods}', '--', *ask).stdout.split('.')[0] == first

@@ -244,6 +244,22 @@ def test_a_connection_that_was_allowed_is_cut_at_the_end_of_the_permission(home)
             assert not is_open(connection)
 
 
+def test_the_failure_of_a_client_whose_connection_was_cut_names_the_guard(home, connect):
+    kept = connect()
+    port = kept.getpeername()[1]
+    home(f'https://{NAME}:{port}')
+    note = f"Kubeling's guard has closed the open connection to localhost:{port}"
+    with pytest.raises(ConnectionError, match=note), Cluster(nodes=0):
+        kept.send(b'a request')
+    failures = [AssertionError(), ConnectionResetError(), ConnectionResetError()]
+    for failure in failures[:2]:
+        guarding.raise_refusals(failure)
+    kept.close()
+    guarding.raise_refusals()
+    guarding.raise_refusals(failures[2])
+    assert [note in str(getattr(failure, '__notes__', '')) for failure in failures] == [False, True, False]
+
+
 def test_an_interrupt_is_not_replaced_by_a_refusal_which_is_raised_later(home):
     home(f'https://{NAME}')
     with guarding.guarded(), pytest.raises(UsageError):

@@ -1,9 +1,12 @@
 """Simulated pods: scripts, functions, volumes."""
 
 import asyncio
+import socket
+import sys
 
 import pytest
 
+from kubeling.testing import Cluster
 from tests.support.testing.claims import check_claims_and_load_balancers
 from tests.support.testing.objects import deployment, obj, pod, pod_spec, script
 
@@ -100,3 +103,24 @@ async def test_a_function_gets_variables_from_a_file_and_an_image_volume_as_an_e
     await shared_cluster.apply(pod('p', spec))
     await shared_cluster.eventually('pod/p', 'Succeeded')
     assert seen == [('v', [])]
+
+
+@pytest.mark.parametrize(('network', 'prefix'), [(None, '238.'), ('loopback', '127.')])
+async def test_a_simulated_cluster_shares_its_addresses_with_the_machine_only_on_request(network, prefix):
+    async with Cluster(pod_network=network, nodes=1) as cluster:
+        await cluster.apply(pod('p'), obj('Service', 'web', spec={'type': 'LoadBalancer', 'ports': [{'port': 5432}]}))
+        status = (await cluster.eventually('pod/p', 'Ready'))['status']
+        service = await cluster.eventually('service/web', lambda one: one['status']['loadBalancer']['ingress'])
+        api = await cluster.eventually('endpoints/kubernetes')
+        addresses = (
+            *(status['podIP'], status['hostIP']),
+            *(service['spec']['clusterIP'], service['status']['loadBalancer']['ingress'][0]['ip']),
+            api['subsets'][0]['addresses'][0]['ip'],
+        )
+        assert [address[:4] for address in addresses] == [prefix] * 5
+        await cluster.caught_up()
+
+
+async def test_the_refusal_at_a_simulated_address_says_that_nothing_serves_there(shared_cluster):
+    with socket.socket() as client, pytest.raises(ConnectionRefusedError, match='pods are simulated'):
+        sys.audit('socket.connect', client, ('238.96.0.9', 5432))

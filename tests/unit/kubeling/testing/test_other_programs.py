@@ -12,6 +12,7 @@ import psutil
 import pytest
 
 from knode.runtime.door.shims import CONTAINER_VARIABLE
+from kubeling.guard.addresses import programs
 from kubeling.testing import UsageError, other_programs
 
 pytestmark = pytest.mark.needs('linux')
@@ -111,7 +112,7 @@ def table(monkeypatch):
     rows = []
     monkeypatch.setattr(other_programs, '_refusals', {})
     monkeypatch.setattr(other_programs, '_blocks', [])
-    monkeypatch.setattr(other_programs, 'bind_error', lambda *_: errno.EADDRINUSE)
+    monkeypatch.setattr(programs, 'bind_error', lambda *_: errno.EADDRINUSE)
     monkeypatch.setattr(psutil, 'net_connections', lambda _: rows)
     monkeypatch.setattr(psutil, 'Process', Process)
     return lambda local, pid, remote=(): rows.append(SimpleNamespace(laddr=local, raddr=remote, pid=pid))
@@ -143,7 +144,7 @@ def test_only_a_server_at_the_same_port_counts(table):
 @pytest.mark.parametrize(('error', 'is_free'), [(0, True), (errno.EACCES, False)])
 def test_the_table_counts_only_if_the_port_cannot_be_bound(table, monkeypatch, error, is_free):
     table(Address(ANY, 80), STRANGER)
-    monkeypatch.setattr(other_programs, 'bind_error', lambda *_: error)
+    monkeypatch.setattr(programs, 'bind_error', lambda *_: error)
     assert is_let_through((POD, 80)) == is_free
 
 

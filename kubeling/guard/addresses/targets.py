@@ -1,0 +1,36 @@
+"""The addresses of a test cluster, and the way to them."""
+
+import re
+from pathlib import Path
+from typing import NamedTuple
+
+NOWHERE = '238.'
+"""The start of a simulated cluster's addresses, where a real one with loopback addresses has `127.`.
+
+They are multicast addresses of a block that is assigned to nobody (RFC 5771). TCP refuses to connect to one, and a
+datagram reaches only a socket that has joined its group. Kubernetes accepts them for pods, Services and endpoints.
+"""
+RESOLV_CONF = Path('/etc/resolv.conf')
+
+
+class Target(NamedTuple):
+    """A cluster with private addresses."""
+
+    ranges: tuple[str, ...]
+    """Those of its pods and Services."""
+    agents: tuple[str, ...] = ()
+    """`HOST:PORT` of each node agent that can connect to them. Simulated pods have none."""
+    credentials: tuple[str, ...] = ()
+    """The files of the certificate, its key and the authority for requests to the agents."""
+
+    @classmethod
+    def from_json(cls, fields: list[list[str]]) -> Target:
+        return cls(*map(tuple, fields))
+
+
+def name_servers() -> list[str]:
+    """The machine's name servers. If the tests run in a pod, one can lie in the usual range of Services."""
+    try:
+        return re.findall(r'(?m)^nameserver\s+(\S+)', RESOLV_CONF.read_text(errors='replace'))
+    except OSError:  # then the machine's programs find none either
+        return []
