@@ -13,10 +13,10 @@ from contextlib import contextmanager
 from functools import cache
 from typing import Any
 
+from kcore.contracts.simulation import NOWHERE
 from kcore.ip import IPV4, join_address
 from kubeling.cluster.settings.layout import LOCALHOST
 from kubeling.guard.addresses import programs, routing
-from kubeling.guard.addresses.targets import NOWHERE
 from kubeling.guard.connections import wrap
 from kubeling.testing.errors import UsageError, users_line
 

@@ -6,12 +6,12 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Literal
 
+from kcore.contracts.simulation import NOWHERE
 from kcore.features.choice import ReleaseChoice, RequestedChoice
 from kcore.ip import IPV4_LOOPBACK_PREFIX
 from kubeling.cluster.settings.declaration import Setting
 from kubeling.cluster.settings.model import LOOPBACK, PRIVATE, SETTINGS, ClusterSettings, PodNetwork
 from kubeling.cluster.settings.overrides import Overrides, override
-from kubeling.guard.addresses.targets import NOWHERE
 from kubeling.testing.errors import UsageError, as_usage
 
 

@@ -18,7 +18,7 @@ from kcontrol.config import ControlConfig
 from kcore.contracts.gaps import outer_collection
 from kcore.contracts.pace import KUBERNETES_PACE, NAMESPACE
 from kcore.contracts.private import CLUSTER_CIDRS, SERVICE_CIDRS, default_ranges
-from kcore.contracts.simulation import SIMULATOR_USER
+from kcore.contracts.simulation import NOWHERE, SIMULATOR_USER
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.env.net import BACKLOG
@@ -33,7 +33,7 @@ from kubeling.cluster.settings.overrides import Overrides, override, with_progra
 from kubeling.folders import test_folder
 from kubeling.gaps import TEST_CLUSTERS
 from kubeling.guard.addresses import launcher
-from kubeling.guard.addresses.targets import NOWHERE, Target
+from kubeling.guard.addresses.targets import Target
 from kubeling.testing import dials
 from kubeling.testing.authority import admin_key_pair, key_files
 from kubeling.testing.errors import UsageError

@@ -15,6 +15,7 @@ from aiohttp.client_proto import ResponseHandler
 from kclient.api import Client
 from kclient.kubeconfig import ClientConfig
 from kclient.model import WatchEvent
+from kcore.contracts.simulation import NOWHERE
 from kcore.env import Env, RealDisk, RealProcesses, uid_from
 from kcore.env.connector import connect, new_protocol
 from kcore.env.net import ProtocolFactory, RealNetwork
@@ -23,7 +24,6 @@ from kcore.features.gates import DEFAULT, Gates
 from kcore.ip import ip_address, ip_range, join_address, within
 from kcore.meta.gvk import Resource
 from knode.runtime.scripts import SimulatedProgram
-from kubeling.guard.addresses.targets import NOWHERE
 from kubeling.testing.clock import Clock
 from kubeling.testing.mistakes import Ledger, awaited
 from kubeling.testing.shape import Shape

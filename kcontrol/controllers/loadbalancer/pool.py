@@ -10,10 +10,13 @@ _HIGHEST = IPV4.address('223.255.255.255')
 
 
 class Pool:
-    def __init__(self, text: str) -> None:
-        """Parse the pool's text. Raises ValueError."""
+    def __init__(self, text: str, *, is_own: bool = False) -> None:
+        """Parse the pool's text. Raises ValueError.
+
+        is_own:  the addresses are the cluster's own, which in a simulated cluster are no unicast ones.
+        """
         parts = re.sub(r'\s?-\s?', '-', text).replace(',', ' ').split()
-        self._ranges = [_range(part) for part in parts]
+        self._ranges = [_range(part, is_own) for part in parts]
         self._text = ', '.join(parts)
 
     def __str__(self) -> str:
@@ -30,7 +33,7 @@ class Pool:
         return any(number in numbers for numbers in self._ranges)
 
 
-def _range(text: str) -> range:
+def _range(text: str, is_own: bool) -> range:
     try:
         if '-' in text:
             first, last = map(IPV4.address, text.split('-'))
@@ -39,6 +42,7 @@ def _range(text: str) -> range:
             first, last = (network[1], network[-2]) if network.num_addresses > 2 else (network[0], network[-1])
     except ValueError:
         raise ValueError(f'"{text}" is not an IPv4 address, a range FIRST-LAST or a CIDR') from None
-    if not int(_LOWEST) <= int(first) <= int(last) <= int(_HIGHEST):
+    highest = last if is_own else _HIGHEST
+    if not int(_LOWEST) <= int(first) <= int(last) <= int(highest):
         raise ValueError(f'"{text}" must be unicast addresses in ascending order')
     return range(int(first), int(last) + 1)

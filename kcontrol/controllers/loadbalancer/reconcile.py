@@ -18,7 +18,7 @@ from kcore.contracts.balancer import CONDITION, LOWEST_PORT_ANNOTATION, RESERVED
 from kcore.contracts.gaps import Gap
 from kcore.contracts.ingress import is_managed
 from kcore.contracts.private import machine_address
-from kcore.contracts.simulation import is_simulated
+from kcore.contracts.simulation import NOWHERE, is_simulated
 from kcore.ip import IPV4_LOOPBACK_PREFIX
 from kcore.meta.gvk import CONFIGMAPS, NODES, SERVICES
 from kcore.meta.objects import (
@@ -57,7 +57,7 @@ def _address(node: Obj) -> str:
     if not condition_is(node, 'Ready') or EXCLUDE_LABEL in labels_of(node):
         return ''
     internal = (a['address'] for a in status_of(node).get('addresses') or () if a.get('type') == 'InternalIP')
-    return next((a for a in (machine_address(node), *internal) if a in _UNICAST), '')
+    return next((a for a in (machine_address(node), *internal) if a in _UNICAST or a.startswith(NOWHERE)), '')
 
 
 def _lowest_port(node: Obj) -> int:
@@ -140,7 +140,7 @@ def _trial(c: Ctx, services: Iterable[Obj]) -> Callable[[Obj, str, Port], bool]:
 def _settings(c: Ctx) -> Settings:
     """The address pool and its restrictions, from the flags and the nodes. Raises ValueError."""
     nodes = [n for n in c.list(NODES) if not is_simulated(n)]
-    loopback = Pool(c.config.load_balancer_cidr)
+    loopback = Pool(c.config.load_balancer_cidr, is_own=True)
     c.pace(KEY, len(nodes))
     data = get_path(c.get(CONFIGMAPS, SETTINGS) or {}, 'data') or {}
     unknown = data.keys() - {'addresses'}
@@ -150,7 +150,7 @@ def _settings(c: Ctx) -> Settings:
     lowest = max(map(_lowest_port, nodes), default=0)
     reserved = frozenset(address for node in nodes for address in _reserved(node))
     if text == 'nodes':
-        addresses = Pool(' '.join(sorted({*map(_address, nodes)})))
+        addresses = Pool(' '.join(sorted({*map(_address, nodes)})), is_own=True)
         return Settings(loopback, addresses, whole=True, lowest_port=lowest, reserved=reserved)
     return Settings(loopback, Pool(text) if text else loopback, lowest_port=lowest, reserved=reserved)
 

@@ -10,7 +10,7 @@ from typing import Any
 import orjson
 
 from kcore.caches import sized_cache
-from kcore.contracts.simulation import SCRIPT_PREFIX
+from kcore.contracts.simulation import NOWHERE, SCRIPT_PREFIX
 from kcore.meta.objects import Obj
 from kubeling.finder.model import without_padding
 
@@ -23,7 +23,7 @@ _TIME = r'\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z| ?[+-]\d\d:?\d\d)?'
 _ACCIDENTS = re.compile(
     rf'(?P<time>{_TIME})'
     r'|(?P<uid>[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})'
-    r'|(?P<address>\b127(?:\.\d{1,3}){3}\b)'
+    rf'|(?P<address>\b(?:127\.|{re.escape(NOWHERE)})\d{{1,3}}(?:\.\d{{1,3}}){{2}}\b)'
     r'|(?P<node>(?<![\w-])node-\d+\b)'
     r'|(?P<suffix>(?<=kube-api-access-)\w{5})'
 )

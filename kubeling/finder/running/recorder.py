@@ -6,6 +6,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from http import HTTPStatus
 
+from kcore.contracts.simulation import NOWHERE
 from kcore.meta.objects import Obj, annotations_of, status_of
 from kubeling.finder.judging.panics import panic_in
 from kubeling.finder.judging.records import Actor, Effect, Event, Key, Record, State
@@ -15,7 +16,6 @@ from kubeling.finder.running import flaws
 from kubeling.finder.running.claims import lost_claims
 from kubeling.finder.running.cluster import FinderCluster
 from kubeling.finder.running.objects import Tracker, is_election
-from kubeling.guard.addresses.targets import NOWHERE
 from kubeling.testing import Call, Process, Write
 from kubeling.testing.site import TESTER
 

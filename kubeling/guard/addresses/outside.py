@@ -15,10 +15,15 @@ from kubeling.guard.addresses import door
 
 _NOT_STARTED = 126
 _SIGNAL_EXIT_BASE = 128
+_PARENT_VARIABLE = 'KUBELING_STAND_IN_PARENT'
+
+_inherited: dict[str, int] = {}
 
 
 def leave() -> None:
     """Do not return if this process runs under the filter. Call it before the program has done anything."""
+    if _PARENT_VARIABLE in os.environ:
+        _inherited['parent'] = int(os.environ.pop(_PARENT_VARIABLE))
     way = door.of_filter() if door.is_own_program(sys.orig_argv) else None
     if way is None:
         return
@@ -28,7 +33,8 @@ def leave() -> None:
     os.umask(umask)
     folder = os.open('.', os.O_PATH)
     numbers = [number for number in map(int, os.listdir('/proc/self/fd')) if _is_inherited(number)]
-    program = {'argv': [sys.executable, *sys.orig_argv[1:]], 'env': dict(os.environ), 'umask': umask}
+    environment = {**os.environ, _PARENT_VARIABLE: str(os.getppid())}
+    program = {'argv': [sys.executable, *sys.orig_argv[1:]], 'env': environment, 'umask': umask}
     door.send(way, ['outside'])
     door.send(way, {**program, 'group': os.getpgrp(), 'numbers': numbers}, [folder, *numbers])
     pid = door.receive(way)
@@ -44,6 +50,11 @@ def leave() -> None:
         signal.signal(number, forward)
     code = os.waitstatus_to_exitcode(door.receive(way))
     os._exit(code if code >= 0 else _SIGNAL_EXIT_BASE - code)
+
+
+def parent() -> int:
+    """The process that has started this program, or else its stand-in."""
+    return _inherited.get('parent') or os.getppid()
 
 
 def _is_inherited(descriptor: int) -> bool:
@@ -72,7 +83,7 @@ def serve() -> None:
         os.close(descriptor)
     with contextlib.suppress(OSError):  # the stand-in has gone, which the next line finds too
         door.send(way, pid)
-    if way in select.select([way, linux.open_process(pid)], [], [])[0]:
+    if way.fileno() in select.select([way.fileno(), linux.open_process(pid)], [], [])[0]:
         os.kill(pid, signal.SIGKILL)
     door.send(way, os.waitpid(pid, 0)[1])
 

@@ -4,12 +4,6 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-NOWHERE = '238.'
-"""The start of a simulated cluster's addresses, where a real one with loopback addresses has `127.`.
-
-They are multicast addresses of a block that is assigned to nobody (RFC 5771). TCP refuses to connect to one, and a
-datagram reaches only a socket that has joined its group. Kubernetes accepts them for pods, Services and endpoints.
-"""
 RESOLV_CONF = Path('/etc/resolv.conf')
 
 

@@ -253,7 +253,7 @@ def own_program(tmp_path):
     (tmp_path / 'kctl').write_text(
         f'import os, sys; sys.path.append({str(ROOT)!r})\n'
         'from kubeling.guard.addresses import outside\n'
-        "outside.leave()\nos.execvp('sh', ['sh', '-c', sys.argv[1]])"
+        "outside.leave()\nos.environ['PARENT'] = str(outside.parent())\nos.execvp('sh', ['sh', '-c', sys.argv[1]])"
     )
     return lambda line: shlex.join([sys.executable, '-I', str(tmp_path / 'kctl'), line])
 
@@ -269,11 +269,12 @@ def test_kctl_leaves_the_filter_with_all_that_its_caller_gave_it(guard, own_prog
 
 
 @pytest.mark.parametrize(('number', 'code'), [(signal.SIGTERM, 143), (signal.SIGKILL, -9)])
-def test_it_ends_with_its_stand_in(guard, own_program, number, code):
-    line = f'exec {own_program("echo $$; exec sleep 600")}'
+def test_it_has_the_parent_of_its_stand_in_and_ends_with_that(guard, own_program, number, code):
+    line = f'exec {own_program("echo $$; echo $PARENT; exec sleep 600")}'
     with subprocess.Popen(line, shell=True, stdout=subprocess.PIPE) as stand_in:
         real = psutil.Process(int(stand_in.stdout.readline()))
         assert real.pid != stand_in.pid
+        assert int(stand_in.stdout.readline()) == os.getpid()
         stand_in.send_signal(number)
         assert stand_in.wait(30) == code
     real.wait(30)

@@ -119,6 +119,9 @@ async def test_a_simulated_cluster_shares_its_addresses_with_the_machine_only_on
         )
         assert [address[:4] for address in addresses] == [prefix] * 5
         await cluster.caught_up()
+        settings = obj('ConfigMap', 'load-balancer', data={'addresses': 'nodes'})
+        await cluster.apply(settings, namespace='kube-system')
+        await cluster.eventually('service/web', f'{{.status.loadBalancer.ingress[0].ip}}={status["hostIP"]}')
 
 
 async def test_the_refusal_at_a_simulated_address_says_that_nothing_serves_there(shared_cluster):

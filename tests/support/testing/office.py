@@ -1,6 +1,7 @@
 """A developer's tests in an office. In a new network namespace, `python THIS_FILE COMMAND` runs a command there.
 
 A database listens on all addresses of the machine. The default route leads to a host that answers at every address.
+The caller's environment has OFFLINE.
 """
 
 import json

@@ -57,7 +57,9 @@ def staged(folder: Path) -> Iterator[Stage]:
     manifests = files.write(Path(tempfile.mkdtemp(dir=folder)))
     settings = {'node': {'stats_period_s': 1, **OFFLINE_NODE}}
     with ExitStack() as stack:
-        cluster = stack.enter_context(Cluster(nodes=1, pods='process', controllers=[], settings=settings))
+        cluster = stack.enter_context(
+            Cluster(nodes=1, pods='process', pod_network='loopback', controllers=[], settings=settings)
+        )
         cluster.apply(files.WIDGETS)
         cluster.patch('node/node-1', {'spec': {'unschedulable': True}})
         config = load([cluster.kubeconfig], Env.real())

@@ -20,7 +20,7 @@ _TEXTS = {
     'PEM': r'^LS0tLS1CRUdJT[A-Za-z0-9+/=]+',  # in base64
     'UID': r'[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}',
     'TIME': r'\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z',
-    'ADDRESS': r'\b(10|127)\.\d+\.\d+\.\d+',
+    'ADDRESS': r'\b(10|127|238)\.\d+\.\d+\.\d+',
     'CHECKSUM': r'(?<=csi-)[0-9a-f]{64}',
     'HASH': r'(?<=-)[bcdfghjklmnpqrstvwxz2456789]{8,10}(?=")',  # of a ReplicaSet that was refused
     '*': r'(?<=-)[bcdfghjklmnpqrstvwxz2456789]{5}\b',

@@ -71,6 +71,7 @@ def test_a_random_field_must_still_be_set() -> None:
     [
         ({'at': 'since 2026-01-01T00:00:00Z'}, {'at': 'since 2026-01-02T10:00:00.5Z'}),
         ({'host': '127.64.0.9 on node-1'}, {'host': '127.64.1.2 on node-3'}),
+        ({'host': '238.64.0.9'}, {'host': '238.64.1.2'}),
         ({'observedGeneration': 1}, {'observedGeneration': 4}),
         ({'members': [{'name': 'a'}, {'name': 'b'}]}, {'members': [{'name': 'b'}, {'name': 'a'}]}),
         ({'ready': 0}, {}),
