@@ -21,13 +21,15 @@ def cut(connection: sockets.Connection) -> None:
 
 def explain(failure: BaseException | None) -> None:
     """Add a note to an error that a cut may have caused, and forget the sockets that have been closed."""
-    if not _peers:
-        return
-    if failure and not _is_plain_assertion(failure):
+    if _peers and failure and not _is_plain_assertion(failure):
         note = _EXPLANATION.format(', '.join(sorted(set(map(str, _peers.values())))))
         if note not in getattr(failure, '__notes__', ()):
             failure.add_note(note)
-    for inode in _peers.keys() - sockets.inodes():
+    forget_closed()
+
+
+def forget_closed() -> None:
+    for inode in _peers.keys() - sockets.inodes() if _peers else ():
         _peers.pop(inode, None)
 
 

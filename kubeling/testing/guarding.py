@@ -193,6 +193,7 @@ def _cut_open_connections() -> None:
     """End the kept connections that may lead to the user's cluster. A client's next request needs a new one."""
     own = own_cluster()
     if own:
+        cuts.forget_closed()
         for connection in sockets.connections():
             if own.may_be_behind(connection.peer) and connection.peer not in _test_servers():
                 cuts.cut(connection)

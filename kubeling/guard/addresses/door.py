@@ -12,7 +12,6 @@ Each `kctl` imports this module, so it imports little.
 import fcntl
 import os
 import re
-import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -31,8 +30,6 @@ _OWN_PROGRAM = r'(\S*/)?kctl$|kubeling\.cluster\.|import sys; .* from kubeling\.
 
 def of_filter() -> socket.socket | None:
     """A new door to the process whose filter this one runs under; None if there is none, or if it gives no door."""
-    if sys.platform != 'linux':
-        return None
     try:
         descriptor = fcntl.fcntl(NUMBER, fcntl.F_GETFD)
     except OSError:

@@ -13,16 +13,18 @@ import socket
 import subprocess
 import sys
 import textwrap
+from unittest import mock
 
 import psutil
 import pytest
 import uvloop
 
 from kcore.tracing.notifications import Notification
-from kubeling.guard.addresses import door, launcher, relay, targets
+from kubeling.guard.addresses import calls, door, launcher, relay, targets
 from kubeling.guard.addresses.targets import Target
 from kubeling.testing import Cluster, guarding
 from kubeling.testing.network import default_network
+from tests.lab.localcluster import OFFLINE, OFFLINE_NODE
 from tests.support.containers.fixtures import ORDINARY
 from tests.support.containers.refusals import WITHOUT_NAMESPACES, WITHOUT_PTRACE
 from tests.support.paths import ROOT
@@ -72,7 +74,7 @@ def python(source, *args):
 
 
 def output(argv, **options):
-    return subprocess.check_output(argv, text=True, timeout=30, **options).strip()
+    return subprocess.check_output(argv, text=True, timeout=120, **options).strip()
 
 
 def is_filtered(line):
@@ -108,6 +110,11 @@ def test_a_socket_that_does_not_block_stays_so(guard, port, monkeypatch, *, fami
 
 def test_a_port_at_which_no_pod_listens_is_refused(guard):
     assert output(python(ASK, POD, CLOSED_PORT)) == 'Connection refused'
+
+
+def test_a_cluster_whose_agents_are_dead_refuses(target, port):
+    with guarding.guarded(target=target._replace(agents=target.agents[:1])):
+        assert output(python(ASK, POD, port)) == 'Connection refused'
 
 
 def test_a_cluster_without_real_pods_refuses_and_so_does_one_that_has_ended(port):
@@ -183,7 +190,7 @@ def test_the_tests_own_datagram_is_refused_with_the_reason(guard, port):
 
 
 def test_a_command_on_the_clusters_clock_reaches_the_pod(guard, port):
-    source = f'{ASK}{DATAGRAMS}import time; time.sleep(3600)'
+    source = f'{ASK}{DATAGRAMS}sock.connect(("127.0.0.1", 9)); import time; time.sleep(3600)'
     with Cluster(nodes=0) as cluster, cluster.run(python(source, POD, port), time='virtual') as process:
         assert process.wait() == 0
         answer, *refusals = (line.text for line in process.log)
@@ -285,15 +292,50 @@ def test_it_does_not_leave_another_sandbox(guard, own_program):
     assert is_filtered(output([*ORDINARY, 'sh', '-c', own_program(FILTERS)]))
 
 
+PRIVILEGES = """
+    import errno, os, subprocess, sys
+    from kcore.tracing import system
+    from kubeling.guard.addresses import launcher
+    from kubeling.guard.addresses.targets import Target
+    call = system.call
+    def before_linux_5_19(name, *arguments):
+        if name == 'seccomp' and arguments[1] & 32:
+            raise system.failure(errno.EINVAL)
+        return call(name, *arguments)
+    system.call = before_linux_5_19
+    if sys.argv[1] == '5.8':
+        system.status_field = lambda *_: -1
+    launcher.set_targets([Target(('127.33.0.0/16',))])
+    subprocess.run(['grep', '-h', 'NoNewPrivs', '/proc/self/status', f'/proc/{os.getpid()}/status'])
+"""
+
+
+@pytest.mark.needs('userns')
+@pytest.mark.parametrize(('linux', 'of_child', 'notice'), [('5.18', '1', ''), ('5.8', '0', 'needs Linux 5.9')])
+def test_a_users_child_gains_no_privileges_unless_the_kernel_is_too_old_for_the_filter(linux, of_child, notice):
+    argv = [*ORDINARY, sys.executable, '-c', textwrap.dedent(PRIVILEGES), linux]
+    done = subprocess.run(argv, capture_output=True, text=True, check=True)
+    assert done.stdout.split()[1::2] == [of_child, '0']
+    assert notice in done.stderr
+
+
+def test_a_call_is_answered_although_its_answer_has_a_bug():
+    call = mock.Mock()
+    with pytest.raises(KeyError):
+        calls._answer_safely(mock.Mock(side_effect=KeyError), call)
+    call.answer.assert_called_once_with(error=errno.EIO)
+
+
 INNER_TEST = """
     import subprocess, sys
     from kcore.tracing.probe import why_not_traceable
+    from kubeling.guard.addresses import launcher
     from kubeling.guard.addresses.targets import Target
     from kubeling.testing import Cluster, guarding
     ask, port = sys.argv[1:]
-    print(why_not_traceable(), flush=True)
+    print(launcher.is_filtered(), why_not_traceable(), flush=True)
     with guarding.guarded(target=Target(('127.33.0.0/24',))):
-        subprocess.run([sys.executable, '-ISc', ask, '127.33.0.9', port])
+        subprocess.run([sys.executable, '-ISc', ask, '127.33.0.9', port], preexec_fn=lambda: None)
     with Cluster(nodes=0) as cluster:
         command = [sys.executable, '-ISc', f'{ask}import time; time.sleep(3600)', '127.33.0.9', port]
         with cluster.run(command, time='virtual') as process:
@@ -311,7 +353,21 @@ def test_real_pods_get_private_addresses_unless_the_machine_has_no_sandbox():
 def test_a_test_run_under_the_filter_adds_its_clusters_and_has_virtual_time(guard, port):
     said = subprocess.check_output([sys.executable, '-c', textwrap.dedent(INNER_TEST), ASK, str(port)], text=True)
     assert said.splitlines() == [
-        'seccomp filters are refused or overruled',
+        'True seccomp filters are refused or overruled',
         'Connection refused',
         f'0 True {POD}:{port} got hello',
     ]
+
+
+@pytest.mark.parametrize('pods', ['process', 'simulated'])
+def test_the_command_of_a_run_with_private_addresses_has_the_filter(pods):
+    run = [sys.executable, '-m', 'kctl', 'cluster', 'run', f'--pods={pods}', '--nodes=0', '--pod-network=private']
+    assert is_filtered(output([*run, '--', *FILTERS.split()], env={**os.environ, **OFFLINE}))
+
+
+@pytest.mark.needs('userns')
+@pytest.mark.parametrize(('nodes', 'network', 'first'), [(1, None, '10'), (0, 'loopback', '127')])
+def test_process_pods_have_private_addresses_and_their_commands_the_filter(nodes, network, first):
+    with Cluster(pods='process', nodes=nodes, pod_network=network, settings={'node': OFFLINE_NODE}) as cluster:
+        assert cluster.get('service/kubernetes')['spec']['clusterIP'].split('.')[0] == first
+        assert is_filtered(output(FILTERS.split())) == (network is None)

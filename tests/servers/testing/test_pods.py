@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from kubeling.testing import Cluster
+from kubeling.testing import Cluster, UsageError
 from tests.support.testing.claims import check_claims_and_load_balancers
 from tests.support.testing.objects import deployment, obj, pod, pod_spec, script
 
@@ -122,6 +122,13 @@ async def test_a_simulated_cluster_shares_its_addresses_with_the_machine_only_on
         settings = obj('ConfigMap', 'load-balancer', data={'addresses': 'nodes'})
         await cluster.apply(settings, namespace='kube-system')
         await cluster.eventually('service/web', f'{{.status.loadBalancer.ingress[0].ip}}={status["hostIP"]}')
+
+
+async def test_a_range_that_is_none_is_refused():
+    with pytest.raises(UsageError, match='settings of api'):
+        await Cluster(
+            settings={'api': {'service_cidr': 'none'}, 'manager': {'cluster_cidr': '10.1.0.0/16'}}
+        ).__aenter__()
 
 
 async def test_the_refusal_at_a_simulated_address_says_that_nothing_serves_there(shared_cluster):
