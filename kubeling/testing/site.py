@@ -250,7 +250,7 @@ class Site:
         layout = Layout(self.folder).changed(given | override(stores=1))  # the store runs in this process
         try:
             layout = network.chosen(layout, given)
-            if self._shape.pod_network and not launcher.is_filtered():
+            if self._shape.pod_network and not launcher.is_filtered():  # the default was tried out above
                 network.require_namespaces(layout)
         except ClusterError as e:
             raise UsageError(str(e)) from None
