@@ -18,8 +18,10 @@ def why_not_traceable() -> str:
             os.close(start)
             os.read(waiting, 1)
             system.call('prctl', system.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-            seccomp.install(seccomp.build_filter(seccomp.filter_rule(['umask'], seccomp.TRACE), foreign=seccomp.ALLOW))
-            os.umask(0)
+            seccomp.install(
+                seccomp.build_filter(seccomp.filter_rule(['connect'], seccomp.TRACE), foreign=seccomp.ALLOW)
+            )
+            system.call('connect', -1, 0, 0)  # an outer filter with a listener for it would overrule the tracer
         finally:
             os._exit(0)
     why = ''
@@ -32,7 +34,7 @@ def why_not_traceable() -> str:
     os.close(start)
     os.close(waiting)
     if not os.WIFSTOPPED(os.waitpid(pid, 0)[1]):
-        return why or 'seccomp filters are refused'
+        return why or 'seccomp filters are refused or overruled'
     os.kill(pid, signal.SIGKILL)
     os.waitpid(pid, 0)
     return why

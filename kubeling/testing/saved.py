@@ -26,9 +26,6 @@ from kubeling.testing.errors import UsageError, as_usage
 from kubeling.testing.shape import Shape, Source
 from kubeling.testing.world import World
 
-SIMULATED_NODES = '127.128.0.0/16'
-"""The addresses of the agents in `Site`, where they are simulated."""
-
 
 @contextlib.contextmanager
 def _opened(path: Path) -> Iterator[file.SavedFile]:
@@ -69,7 +66,7 @@ def shaped(
     return replace(
         shape,
         nodes=own.nodes if nodes is None else nodes,
-        pod_network=pod_network or own.pod_network,
+        pod_network=pod_network or ('private' if own.is_private else None),
         ip_family=family_option(index.ranges.families) if shape.ip_family == 'ipv4' else shape.ip_family,
         kubernetes=choice.release,
         devices=shape.devices or own.devices,
@@ -96,7 +93,7 @@ async def load(world: World, storage: Storage, env: Env) -> set[str]:
             'pods': manager.cluster_cidr,
             'services': api.service_cidr,
             'balancers': manager.load_balancer_cidr,
-            'nodes': '{}.{}.0.0/16'.format(*node.listen.split('.')) if node else SIMULATED_NODES,
+            'nodes': '{}.{}.0.0/16'.format(*node.listen.split('.')) if node else f'{shape.simulated_prefix}128.0.0/16',
         }
     )
     with _opened(shape.from_file.path) as saved:
@@ -104,7 +101,7 @@ async def load(world: World, storage: Storage, env: Env) -> set[str]:
         inspector = consent.Inspector(
             saved.index.choice,
             has_processes,
-            shape.pod_network == 'private',
+            site.is_private,
             api.machine_programs == 'allow',
             has_namespaces=not has_processes or ids not in {None, UserIdMode.TRACED},
         )

@@ -1,6 +1,5 @@
 """`kctl cluster up` and `restart`: start a local cluster in the background, unless it runs already."""
 
-import os
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
@@ -17,6 +16,7 @@ from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.settings import network, systems
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import Overrides, with_implied
+from kubeling.guard.addresses import outside
 
 
 class Template(Protocol):
@@ -63,7 +63,7 @@ def start_cluster(
     release.checked(layout, given.release, env, new=Layout.load(data, env) is None)
     if restart:  # only now, so that a wrong option leaves the cluster running
         down.down(layout, env, progress.say)
-    owner = linux.open_process(os.getppid()) if with_parent else None
+    owner = linux.open_process(outside.parent()) if with_parent else None
     with lock.exclusive_lock(layout, env, progress.say, starts=True) as held:
         layout = preparation.layout_for(data, given, env)  # the holder of the lock may have changed it
         before = Layout.load(data, env)

@@ -29,12 +29,14 @@ from kcore.ip import (
     ip_ranges,
     join_address,
     join_ranges,
+    within,
 )
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE, ClusterSettings, family_option
 from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.cluster.settings.systems import IS_LINUX
+from kubeling.guard.addresses.targets import name_servers
 
 NAMES = ('pod_network', 'pod_range', 'service_range')
 """The settings that `chosen` decides. All machines of a cluster have the same."""
@@ -137,7 +139,9 @@ def _ranges(option: str, text: str, taken: dict[IPRange, str]) -> dict[Family, I
 
 
 def _first_free(candidates: Iterable[str], taken: Sequence[IPRange], option: str) -> IPRange:
-    for network in map(ip_range, candidates):
+    # Where this runs in a pod, the range with its name server has the Services of the outer cluster.
+    servers = name_servers()
+    for network in sorted(map(ip_range, candidates), key=lambda one: any(within(s, [one]) for s in servers)):
         if not any(map(network.overlaps, taken)):
             return network
     raise ClusterError(f"this machine's networks overlap the usual private ranges; name a free one with {option}.")
