@@ -32,7 +32,7 @@ Where to look, if the names of the folders do not tell:
   `runtime/tracer/filesystem/machine.py`.
 - What does the node refuse to a tenant? `pods/confinement.py`; a stand-in's root: `images/confined.py`.
 - What happens to a pod whose checkpoint or records are lost? `pods/salvage.py`, `pods/witnessed.py`.
-- How does a process get its user with one id, and a pod its own ids? `runtime/shim/switches.py`,
+- How does a process get its user with one id, and a pod its own ids? `runtime/shim/one_id.py`,
   `runtime/shim/own_ids.py`; which ids a node keeps: `localvolumes/ownership.py`.
 - Where are a pod's Secrets and its `/dev/shm`? `pods/volumes/held.py`.
 - How is a log line stored and found? `logs/store/collector.py` → `logs/store/store.py`; `kapi/server/loki/api.py` →

@@ -41,7 +41,7 @@ EXPLANATIONS: Mapping[Gap, Explanation] = {
     ),
     Gap.FILE_PERMISSIONS: Explanation(
         'the owners and modes of files were not enforced',
-        'Install the package uidmap, or use `--sandbox tracing`. A traced pod has an Event with the cause.',
+        "Install the package uidmap. The pod's or the node's Events have the cause.",
     ),
     Gap.NETWORK_POLICIES: Explanation(
         'NetworkPolicies were not enforced', 'Run real images, or annotate the pod with kubeling.dev/network: own.'
@@ -168,10 +168,6 @@ class GapPolicy:
     @property
     def refuses_stand_ins(self) -> bool:
         return Gap.STAND_INS in self._refused
-
-    @property
-    def needs_file_permissions(self) -> bool:
-        return Gap.FILE_PERMISSIONS in self._refused
 
     def variables(self) -> dict[str, str]:
         """The environment variables that make a new cluster follow this policy."""

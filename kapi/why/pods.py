@@ -38,6 +38,7 @@ _SURPRISES = frozenset(
         'SecurityNotEnforced',
         'VolumesLost',
         'FailedPreStopHook',
+        'SingleUser',
         'UserNotSwitched',
         'SystemCallRefused',
     }

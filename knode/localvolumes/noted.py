@@ -1,4 +1,4 @@
-"""The volumes of a traced node, whose files have notes in place of real owners.
+"""The volumes of a node that traces or has one user id, whose files have notes in place of real owners.
 
 `knode.runtime.tracer.filesystem.stored` defines the notes. An archive has the owners that containers see, so that it
 can be unpacked for either sandbox. An entry whose owner is known also has a note: without one, a user id of 0 may
@@ -21,17 +21,17 @@ class Reader:
 
     def __init__(self, root: str, ids: UserIdMode | None) -> None:
         self._notes = stored.StoredNotes()
-        self._is_traced = ids is UserIdMode.TRACED
+        self._has_notes = ids is not None and ids.has_notes
         self._has_real_owners = ids in {UserIdMode.ROOT, UserIdMode.RANGE} and not _awaits_adoption(root)
         self.unowned: set[str] = set()
-        """The directories of a traced volume that have no known owner, or have such a file anywhere below them."""
+        """The directories of a volume with notes that have no known owner, or have such a file anywhere below them."""
 
     def attributes_of(self, entry: trees.Entry) -> trees.Attributes:
         """The attributes of an entry for an archive."""
         found = _without_notes(trees.attributes_of(entry))
         if self._has_real_owners:
             note = OwnerNote(found.uid, found.gid, stat.S_IMODE(found.mode))
-        elif self._is_traced:
+        elif self._has_notes:
             note = self.note_of(entry)
         else:
             return found
@@ -49,16 +49,16 @@ class Reader:
 
 
 class Writer:
-    """Gives the entries of one archive their owners, as notes if the node is traced."""
+    """Gives the entries of one archive their owners, as notes if the node has such."""
 
     def __init__(self, ids: UserIdMode | None) -> None:
         self._notes = stored.StoredNotes()
-        self._is_traced = ids is UserIdMode.TRACED
+        self._has_notes = ids is not None and ids.has_notes
 
     def set_attributes(self, new: str, wanted: trees.Attributes) -> bool:
         """Like `trees.set_attributes`."""
         plain = _without_notes(wanted)
-        if not self._is_traced:
+        if not self._has_notes:
             return trees.set_attributes(new, plain)
         mode = stat.S_IMODE(wanted.mode)
         note = (

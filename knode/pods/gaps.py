@@ -36,7 +36,7 @@ def gaps_of(facts: AttemptFacts, limits: Limits, can: Capabilities) -> Iterator[
         return
     if is_stand_in(facts.image_id):
         yield Gap.STAND_INS
-    elif facts.own_root and can.ids is UserIdMode.SINGLE:
+    elif facts.own_root and can.ids is UserIdMode.SINGLE and not facts.checks_permissions:
         yield Gap.FILE_PERMISSIONS
     enforced = can.controllers if facts.cgroups else ()
     if limits.cpu_milli and 'cpu' not in enforced:

@@ -133,12 +133,15 @@ class Reporter:
 
 def _shortfalls(facts: AttemptFacts) -> Iterator[tuple[str, str]]:
     """The reason and the text of a warning for each thing that the sandbox could not give a container."""
+    one_id = 'This node has one user id for each container; with the package uidmap it has a range'
+    if facts.permissions_error:
+        lack = "The container's file permissions are not checked, and its groups have no effect"
+        yield 'SingleUser', f'{lack}: {facts.permissions_error}. {one_id} (see `kctl cluster status`)'
     if facts.switch_error:
-        remedy = 'with the package uidmap it has a range (see `kctl cluster status`)'
-        yield 'UserNotSwitched', f'{facts.switch_error}. This node has one user id for each container; {remedy}'
+        yield 'UserNotSwitched', f'{facts.switch_error}. {one_id} (see `kctl cluster status`)'
     for call in facts.refused_calls:
         if call == UNKNOWN_OWNER:
-            cause = 'The container has used files of a volume as their owner, although their owner is unknown'
+            cause = 'The container has used files as their owner, although their owner is unknown'
             yield 'FilesWithoutOwner', f'{cause}. A chown in a container gives them one; see `kctl help containers`'
             continue
         remedy = '`kctl cluster status` shows how to get namespaces'

@@ -63,10 +63,10 @@ def node_warnings(can: Capabilities) -> Iterator[tuple[str, str]]:
             'and their users, capabilities and privileges are imitated. See `kctl cluster status`'
         )
         yield 'NotIsolated', text
-    if can.ids is UserIdMode.SINGLE:
+    if 'permissions' in can.refusals:
         text = (
-            'This node has one user id for each container: file permissions are not checked, and chown and extra '
-            'groups have no effect. `kctl cluster status` shows how to get more ids'
+            'This node has one user id for each container, and may not trace: file permissions are not checked, and '
+            'chown and extra groups have no effect. `kctl cluster status` shows how to get more ids'
         )
         yield 'SingleUser', text
 
@@ -111,7 +111,7 @@ def _rows(can: Capabilities, images: ImageRefusal | None, disk: Disk, *, private
 
     yield own('images', REAL_IMAGES, _without_pulls(can, images), str(images or ''), _for_namespaces(images, disk))
     yield (
-        _users(can.ids, can.kept_ids)
+        _users(can.ids, can.kept_ids, can.refusals.get('permissions', ''))
         if can.ids is not None
         else Row('users', "only the user id of the node's agent", unlock)
     )
@@ -139,13 +139,15 @@ def limits(controllers: Collection[str]) -> str:
     return '; '.join(f'{", ".join(names)}: {fate}' for fate, names in fates.items())
 
 
-def _users(ids: UserIdMode, kept: UserIdMode | None) -> Row:
+def _users(ids: UserIdMode, kept: UserIdMode | None, why_unchecked: str = '') -> Row:
     if ids is UserIdMode.ROOT:
         return Row('users', "all user ids, which are the machine's own")
     if ids is UserIdMode.RANGE:
         return Row('users', '65536 user ids in each container')
+    others = f'no file permissions: {why_unchecked}' if why_unchecked else 'others and file permissions are emulated'
+    single = f'a single user id in each container ({others})'
     if ids is kept is UserIdMode.SINGLE and best_user_id_mode() is UserIdMode.RANGE:
-        return Row('users', 'a single user id in each container, as when the data were written', TO_RANGE)
+        return Row('users', f'{single}, as when the data were written', TO_RANGE)
     lost = ', but the volumes need a range' if kept is UserIdMode.RANGE else ''
     if ids is UserIdMode.TRACED:
         return Row('users', f'all user ids, emulated with their file permissions{lost}')
@@ -157,7 +159,7 @@ def _users(ids: UserIdMode, kept: UserIdMode | None) -> Row:
         remedy = f'usermod --add-subuids {SUBORDINATE} --add-subgids {SUBORDINATE} {user}' if user else ''
     else:
         remedy = ''
-    return Row('users', f'a single user id in each container{lost}', remedy)
+    return Row('users', f'{single}{lost}', remedy)
 
 
 def _name_of_user() -> str:

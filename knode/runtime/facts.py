@@ -56,6 +56,10 @@ class AttemptFacts:
     replaced: bool = False
     """Whether another attempt of the container follows, whatever the restart policy says."""
     post_start_error: str = ''
+    checks_permissions: bool = False
+    """Whether a tracer checks the file permissions of its users, on a node with one user id."""
+    permissions_error: str = ''
+    """Why none does, although the container has another user than root, or groups."""
     switch_error: str = ''
     """Why a process does not see the user that it has switched to, on a node with one user id."""
     refused_calls: tuple[str, ...] = ()

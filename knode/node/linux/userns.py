@@ -36,6 +36,11 @@ class UserIdMode(StrEnum):
     TRACED = 'traced'
     """There is no user namespace. The tracing sandbox emulates the ids, and all files belong to the user."""
 
+    @property
+    def has_notes(self) -> bool:
+        """Whether the files of volumes carry their owners as notes, which a tracer applies."""
+        return self in {UserIdMode.SINGLE, UserIdMode.TRACED}
+
 
 _kept: list[UserIdMode] = []
 _chosen: list[UserIdMode] = []

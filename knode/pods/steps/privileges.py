@@ -12,11 +12,6 @@ from knode.pods.steps.step import Container, Described, Note
 from knode.runtime.driver import Capabilities, ContainerSpec, ImageRoot
 from knode.runtime.shim import accounts
 
-SINGLE_USER = Note(
-    'SingleUser',
-    'fsGroup and supplementalGroups have no effect, because this node has one user id for each container. '
-    '`kctl cluster status` shows how to get more ids',
-)
 ROOTLESS = Note('SecurityNotEnforced', 'privileged gives no privileges on the machine: this node agent is not root')
 IMITATED = Note(
     'SecurityNotEnforced',
@@ -101,8 +96,6 @@ def _of_image(state: PodState, c: Obj, context: Obj, spec: ContainerSpec, root: 
         notes.append(ROOTLESS)
     if can.is_traced and security.needs_kernel(context):
         notes.append(IMITATED)
-    if can.ids is UserIdMode.SINGLE and groups:
-        notes.append(SINGLE_USER)
     return spec, notes
 
 

@@ -41,7 +41,7 @@ class Started(NamedTuple):
     resolved: dict[str, Any]
     """Fields of the spec that only the image's files could tell: see `identity.of_image`."""
     listener: int
-    """The descriptor of seccomp notifications that `single_user.emulate` returned, or -1."""
+    """The descriptor of seccomp notifications that the sandbox has returned, or -1."""
 
 
 def spawn(spec: Spec, stdio: Sequence[int], sandbox: ShimSandbox, *, tty: bool, beside: int = -1) -> Started:

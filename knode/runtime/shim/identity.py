@@ -34,7 +34,7 @@ def key(spec: Mapping[str, Any]) -> Key:
 def take(spec: Mapping[str, Any], users: Users) -> dict[str, int]:
     """Become the user that `spec` names. Raises OSError, and LookupError for an id that the node does not have.
 
-    Returns descriptors for the shim: `namespace`, a user namespace that it has made, and `listener` of `single_user`.
+    Returns descriptors for the shim: `namespace`, a user namespace that it has made.
     """
     uid = spec.get('uid')
     gid = spec.get('gid')
@@ -48,16 +48,10 @@ def take(spec: Mapping[str, Any], users: Users) -> dict[str, int]:
             kernel.join(known, kernel.CLONE_NEWUSER)
     if spec.get('capabilities') is not None:
         host.bound_capabilities(spec['capabilities'])
-    emulated = bool(spec.get('one_id') and spec.get('root'))
     if spec.get('seccomp'):  # before the change of user: it takes CAP_SYS_ADMIN
         kept = spec.get('capabilities') or ()  # a host program of an ordinary user has none
-        seccomp.install(seccomp_profile.default_profile(kept, but=['setns'] if emulated else ()))
-    if emulated:
-        deny_setns = bool(spec.get('seccomp')) and seccomp_profile.SYS_ADMIN not in spec['capabilities']
-        listener = single_user.emulate(deny_setns=deny_setns)
-        if listener >= 0:
-            made['listener'] = listener
-    elif not spec.get('one_id') and (uid is not None or gid is not None):
+        seccomp.install(seccomp_profile.default_profile(kept))
+    if not spec.get('one_id') and (uid is not None or gid is not None):
         groups = spec.get('groups') or []
         try:
             _switch(uid, gid, groups)

@@ -5,7 +5,7 @@ lists what is allowed. This one lists what is denied, and also denies every call
 """
 
 import errno
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from kcore.tracing.seccomp import ERRNO, NEW_NAMESPACES, answer_if_any, answer_newer, build_filter, filter_rule
 
@@ -34,14 +34,13 @@ NEWEST = 466
 """The last call of Linux 6.13. Numbers of the x32 ABI lie above it, too."""
 
 
-def default_profile(capabilities: Sequence[int], *, but: Iterable[str] = ()) -> bytes:
-    """but: calls that another filter decides."""
+def default_profile(capabilities: Sequence[int]) -> bytes:
     denied = ERRNO | errno.EPERM
     missing = ERRNO | errno.ENOSYS
     admitted = {call for capability in capabilities for call in NEEDS.get(capability, '').split()}
     rules = [
         answer_newer(NEWEST, missing),
-        filter_rule(set(' '.join(NEEDS.values()).split()) - admitted - set(but), denied),
+        filter_rule(set(' '.join(NEEDS.values()).split()) - admitted, denied),
     ]
     if SYS_ADMIN not in capabilities:
         rules += [

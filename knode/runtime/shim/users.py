@@ -15,8 +15,6 @@ from knode.node.linux import host, kernel
 from knode.node.linux.passing import receive_with_fds, send_with_fds
 from knode.runtime.shim.client import RECEIVE_BYTES
 
-NAMESPACES_MAX = 64
-"""Most namespaces that a shim keeps for later processes. The oldest is forgotten first."""
 READ = os.O_RDONLY | os.O_CLOEXEC
 
 
@@ -30,8 +28,6 @@ class Key(NamedTuple):
 
     Programs of the machine stay apart: their /proc/PID/root leads to its files.
     """
-    parent: int = 0
-    """The inode of the parent namespace; 0 for the shim's."""
 
 
 class Users:
@@ -42,8 +38,6 @@ class Users:
         self._proc = -1
 
     def keep(self, key: Key, namespace: int) -> None:
-        if len(self.namespaces) >= NAMESPACES_MAX:
-            os.close(self.namespaces.pop(next(iter(self.namespaces))))
         self.namespaces[key] = namespace
 
     def proc(self) -> int:
@@ -52,51 +46,15 @@ class Users:
             self._proc = from_fork(_new_proc) if os.getpid() == 1 else os.open('/proc', READ)
         return self._proc
 
-    def read(self, tid: int, name: str) -> str:
-        """A file of a thread in /proc. Raises OSError."""
-        return host.read_all(os.open(f'{tid}/{name}', READ, dir_fd=self.proc())).decode(errors='replace')
 
-    def status(self, tid: int) -> dict[str, str]:
-        return dict(line.partition(':\t')[::2] for line in self.read(tid, 'status').split('\n'))
-
-    def shown(self, tid: int) -> tuple[int, int]:
-        """The uid and gid that the kernel shows to a thread. Raises OSError, and ValueError if it has none."""
-        uid, gid = (int(self.read(tid, name).lstrip().partition(' ')[0]) for name in ('uid_map', 'gid_map'))
-        return uid, gid
-
-    def namespace_of(self, tid: int, kind: str) -> int:
-        return os.stat(f'{tid}/ns/{kind}', dir_fd=self.proc()).st_ino
-
-    def for_thread(self, tid: int, uid: int, gid: int) -> int:
-        """A namespace with these ids that the thread may enter: a child of its present one. Raises OSError."""
-        parent = self.namespace_of(tid, 'user')
-        key = Key(uid, gid, parent=0 if parent == os.stat('/proc/self/ns/user').st_ino else parent)
-        if key not in self.namespaces:
-            self.keep(key, from_fork(lambda report: self._make(tid, key, report)))
-        return self.namespaces[key]
-
-    def _make(self, tid: int, key: Key, report: int) -> int:
-        """Make the namespace in a fork, which first gives up the machine's files: the container's root may trace it."""
-        files, parent = (os.open(f'{tid}/ns/{kind}', READ, dir_fd=self.proc()) for kind in ('mnt', 'user'))
-        kernel.unshare(kernel.CLONE_NEWNS)
-        own = kernel.copy_tree('/proc/self')
-        kernel.join(files, kernel.CLONE_NEWNS)
-        os.fchdir(own)
-        os.closerange(0, 3)
-        kernel.close_descriptors(but=(report, parent, own))
-        if key.parent:
-            kernel.join(parent, kernel.CLONE_NEWUSER)
-        return enter_new(key, '.')
-
-
-def enter_new(key: Key, own: str = '/proc/self') -> int:
+def enter_new(key: Key) -> int:
     """Enter a new namespace that shows the caller's ids as those of `key`, and return it. Raises OSError."""
     uid = os.geteuid()
     gid = os.getegid()
     kernel.unshare(kernel.CLONE_NEWUSER)
     for name, text in (('setgroups', 'deny'), ('uid_map', f'{key.uid} {uid} 1'), ('gid_map', f'{key.gid} {gid} 1')):
-        host.write_file(f'{own}/{name}', text)
-    return os.open(f'{own}/ns/user', READ)
+        host.write_file(f'/proc/self/{name}', text)
+    return os.open('/proc/self/ns/user', READ)
 
 
 def _new_proc(_report: int) -> int:

@@ -29,12 +29,12 @@ async def empty_dir(volume: Volume) -> None:
     volume.host.env.disk.mkdir(path, 0o777)
     if gid is not None:
         os.chown(path, -1, gid)
-    is_traced = volume.state.driver.capabilities.is_traced
-    group = volume.fs_group if is_traced else gid
+    has_notes = volume.state.driver.capabilities.has_notes
+    group = volume.fs_group if has_notes else gid
     inherited = 0 if group is None else stat.S_ISGID
     sticky = stat.S_ISVTX if medium else 0  # as the root of a new tmpfs is
     path.chmod(0o777 | inherited | sticky)  # the umask must not narrow it: other users share it
-    if is_traced:
+    if has_notes:
         stored.give_to_root(path, group or 0)
 
 
