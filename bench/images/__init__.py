@@ -3,6 +3,7 @@
 The images are built from Debian's busybox-static, nginx, wrk and python3, and served by a registry on loopback.
 `--case pull|build|start|pods|traffic` selects parts. `modes` and `node` compare the two values of `--pod-network`.
 `sandboxes` compares the tracing sandbox with the namespace sandbox and with PRoot.
+`permissions` compares containers with one user id whose file permissions are checked with those whose are not.
 """
 
 import asyncio
@@ -13,7 +14,7 @@ import tempfile
 from pathlib import Path
 
 from bench.common import Settings
-from bench.images import build, modes, peers, pods, pull, sandboxes, start, traffic
+from bench.images import build, modes, peers, permissions, pods, pull, sandboxes, start, traffic
 from bench.images.lab import Lab
 from knode.node.linux import userns
 from tests.lab import progress
@@ -22,7 +23,17 @@ from tests.support.registry.server import RegistryServer
 
 FLAGS = ('--stores=1', '--nodes=1', '--image-sources=registry')
 PROGRAMS = ('/bin/busybox', traffic.NGINX, traffic.WRK)
-PARTS_S = {'pull': 10, 'start': 10, 'traffic': 60, 'pods': 25, 'build': 15, 'modes': 90, 'node': 40, 'sandboxes': 30}
+PARTS_S = {
+    'pull': 10,
+    'start': 10,
+    'traffic': 60,
+    'pods': 25,
+    'build': 15,
+    'modes': 90,
+    'node': 40,
+    'sandboxes': 30,
+    'permissions': 15,
+}
 """About how long one run of each part takes, in the order of the parts."""
 
 
@@ -62,3 +73,6 @@ def run(settings: Settings) -> None:
         if lab.wants('sandboxes'):
             progress.step('sandboxes')
             sandboxes.measure(lab)
+        if lab.wants('permissions'):
+            progress.step('permissions')
+            asyncio.run(permissions.measure(lab))

@@ -129,6 +129,13 @@ def test_the_tracing_sandbox_is_measured_beside_both_peers():
     assert {'beside PRoot: Redis', 'beside PRoot: fork and exec', 'beside namespaces: start of a pod'} <= compared
 
 
+@pytest.mark.needs('busybox', 'nginx', 'postgres', 'redis', 'wrk', 'userns')
+@pytest.mark.repetition
+def test_the_check_of_file_permissions_is_measured_beside_none():
+    compared = {figure['case'] for figure in bench('images', '--case=permissions') if figure['ratio']}
+    assert {'beside no checks: pgbench', 'beside no checks: start as a user'} <= compared
+
+
 @pytest.mark.needs('busybox', 'gosu', 'postgres', 'userns')
 @pytest.mark.repetition
 def test_the_benchmark_of_a_saved_cluster_queries_the_database_of_a_copy():
