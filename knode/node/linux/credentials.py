@@ -28,11 +28,6 @@ class Credentials(NamedTuple):
     def of(cls, uid: int, gid: int) -> Credentials:
         return cls(Triple(uid, uid, uid), Triple(gid, gid, gid))
 
-    @property
-    def final(self) -> bool:
-        """Whether the thread has no other user id to return to."""
-        return len(set(self.uids)) == 1
-
     def after(self, call: str, arguments: Sequence[int], capabilities: int) -> Credentials:
         """The result of one of `CALLS`. capabilities: the effective set, as a mask. Raises OSError as the call does."""
         wanted = [argument & UNCHANGED_ID for argument in arguments[: CALLS[call]]]

@@ -12,7 +12,6 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kcore.contracts.capabilities import TRACED_ROW_START
 from kcore.env import Env
 from kctl.verbs import cluster_run
 from knode.runtime import cgroups
@@ -225,10 +224,10 @@ def test_a_strict_shell_judges_its_clusters_since_the_last_setup_and_the_run_aro
 
 
 @pytest.mark.needs('root', 'userns')
-def test_a_strict_run_traces_where_namespaces_would_check_no_file_permissions(start):
+def test_a_strict_run_keeps_namespaces_with_one_user_id_because_they_check_file_permissions(start):
     process = start('--nodes=1', '--strict', '--', 'kubectl', 'get', 'nodes', '-o=json', prefix=ORDINARY)
     out, err = process.communicate()
-    assert TRACED_ROW_START in out, err
+    assert 'others and file permissions are emulated' in out, err
 
 
 def test_without_strict_a_gap_changes_neither_the_output_nor_the_exit_code(start):

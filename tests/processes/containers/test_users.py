@@ -1,23 +1,20 @@
 """Each process of a container sees the user that it asked for, with one user id as with all of them."""
 
 import os
-import subprocess
-import sys
 
 import pytest
 
-from kcore.meta.gvk import PODS
-from knode.runtime.shim.switches import TRACED_CALLS_MAX
+from kcore.meta.gvk import PERSISTENTVOLUMECLAIMS, SECRETS
 from tests.support.conformance.pods import first, says
 from tests.support.containers.isolation import built, secured
 from tests.support.containers.servers import patiently, probed
 from tests.support.containers.users import HARDENED, check_file_capabilities
 from tests.support.needs import which
-from tests.support.paths import ROOT
 from tests.support.registry.content import Entry
 from tests.support.registry.packages import files
 
 WHO = "sh -c 'echo $(id -u) $(id -g) $(ls -dn /tmp/$(id -u))'"
+CLAIM = {'accessModes': ['ReadWriteOnce'], 'resources': {'requests': {'storage': '1Mi'}}}
 
 
 def with_programs(pods, *names, more=()):
@@ -113,18 +110,33 @@ async def test_a_program_sees_its_ids_with_threads_after_a_passing_switch_and_at
     assert found.splitlines() == ['(0, 7, 0)', 'True', "True b'.'", '(6, 6, 6) 5 6 6', 'refused']
 
 
-async def test_a_pod_is_warned_if_a_process_with_threads_loses_its_user(pods):
-    script = f"""import os, threading
-threading.Thread(target=threading.Event().wait, daemon=True).start()
-os.setuid(6)
-print([os.getppid() for _ in range({TRACED_CALLS_MAX})] and os.getuid())"""
-    found = await pods.output('p', 'python3', '-c', script, image='small-python')
-    assert found.strip() == ('0' if pods.single_user else '6')
+async def test_a_container_that_is_not_root_is_refused_what_a_kubelet_refuses_it(pods):
+    await pods.make(SECRETS, 'key', stringData={'key': 'private'})
+    await pods.make(PERSISTENTVOLUMECLAIMS, 'data', spec=CLAIM)
+    volumes = [
+        {'name': 'secret', 'secret': {'secretName': 'key', 'defaultMode': 0o400}},
+        {'name': 'claim', 'persistentVolumeClaim': {'claimName': 'data'}},
+        {'name': 'scratch', 'emptyDir': {}},
+        {'name': 'host', 'hostPath': {'path': f'{pods.host_path()}/new', 'type': 'DirectoryOrCreate'}},
+    ]
+    mounts = {'volumeMounts': [{'name': volume['name'], 'mountPath': f'/{volume["name"]}'} for volume in volumes]}
+    prepare = 'mkdir -p /claim/kept /scratch/kept /scratch/given; chown 1000 /scratch/given'
+    init = {'name': 'i', 'image': pods.registry.image('shell'), 'command': ['sh', '-ec', prepare], **mounts}
+    script = """for d in /bin /host /claim/kept /scratch/kept /scratch/given; do touch $d/new 2>&- && echo $d; done
+        cat /secret/key 2>&-; echo; head -c3 /run/secrets/*/*/token"""
+    user = mounts | {'securityContext': {'runAsUser': 1000, 'runAsGroup': 1000}}
+    spec = {'volumes': volumes, 'initContainers': [init], 'container': user}
+    assert await pods.script(script, **spec) == ['/scratch/given', '', 'eyJ']
+    grouped = await pods.script(script, 'q', securityContext={'fsGroup': 2000}, **spec)
+    assert grouped == ['/claim/kept', '/scratch/given', 'private', 'eyJ']
+
+
+async def test_a_probe_is_checked_like_its_container_and_a_debugger_gets_a_warning_with_one_id(pods):
+    probe = probed(exec={'command': ['sh', '-c', 'touch /tmp/new && ! touch /bin/new']})
+    await pods.idle(container=probe, securityContext={'runAsUser': 1000})
     if pods.single_user:
-        warning = await pods.event('UserNotSwitched')
-        assert all(words in warning for words in ('python3 has switched to user 6', 'several threads', 'uidmap'))
-        answer = await pods.client.request('GET', f'/kubeling/why{PODS.path(pods.namespace, "p")}')
-        assert 'uidmap' in await answer.text()
+        await pods.create('q', 'true', **secured(runAsUser=1000, capabilities={'add': ['SYS_PTRACE']}))
+        await pods.event('SingleUser', 'SYS_PTRACE')
 
 
 async def test_a_container_looks_into_its_neighbour_of_the_same_user(pods):
@@ -162,19 +174,3 @@ async def test_the_default_seccomp_profile_keeps_root_out_of_the_namespace_of_an
         nsenter --preserve-credentials --user --target $! true 2>&- && echo entered || echo refused"""
     image = with_programs(pods, 'setpriv', 'nsenter')
     assert await pods.script(script, image=image, **secured(**HARDENED)) == ['', 'refused']
-
-
-TAKEN = """
-import os
-from knode.node.linux import host
-from kcore.tracing import seccomp
-from knode.runtime.shim import single_user
-host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
-seccomp.install(seccomp.build_filter(foreign=seccomp.ALLOW), listen=True)
-own = os.getuid()
-print(single_user.emulate(deny_setns=True), os.setuid(own + 1), os.getuid() == own)
-"""
-
-
-def test_a_switch_reports_success_where_the_agents_sandbox_has_taken_the_notifications():
-    assert subprocess.check_output([sys.executable, '-c', TAKEN], cwd=ROOT, text=True) == '-1 None True\n'

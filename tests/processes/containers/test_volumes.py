@@ -128,10 +128,6 @@ async def test_a_sidecars_mount_in_an_empty_dir_reaches_the_containers_that_ask_
 
 async def test_a_container_has_the_group_of_its_persistent_volume_also_after_a_restart_of_the_agent(pods):
     await claim(pods, 'Filesystem', annotations={'pv.beta.kubernetes.io/gid': '777'}, local={'path': pods.host_path()})
-    if pods.single_user:
-        await pods.create('p', 'true', container=mounted(('v', '/v')), **CLAIMED)
-        await pods.event('SingleUser', 'supplementalGroups have no effect')
-        return
     script = 'id -G; until rm /v/stop 2>&-; do sleep 0.1; done'
     more = {'securityContext': {'supplementalGroups': [5]}, 'restartPolicy': 'Always'}
     await pods.create('p', 'sh', '-c', script, container=mounted(('v', '/v')), **more, **CLAIMED)

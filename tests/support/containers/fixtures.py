@@ -109,9 +109,9 @@ class Pods(World):
         return self.kubectl('exec', pod, *flags, '--', 'sh', '-c', text).strip()
 
     def uid_of(self, pod, pid):
-        """The uid that a process sees for itself. With one id, its status shows that of the reader."""
-        column = f'cat /proc/{pid}/uid_map' if self.single_user else f'grep Uid /proc/{pid}/status | tr -d Uid:'
-        return int(self.sh(pod, column).split()[0])
+        """The uid that a process sees for itself. With one id, only another user than root sees it, by gosu."""
+        reader = 'gosu 1 ' if self.single_user else ''
+        return int(self.sh(pod, f'{reader}grep Uid /proc/{pid}/status').split()[1])
 
     async def event(self, reason, saying='', *, of_node=False):
         """Wait for an event with this reason whose message contains `saying`, and return the message.

@@ -46,6 +46,7 @@ _USES = (
     'access', 'faccessat', 'faccessat2', 'truncate', 'utime', 'utimes', 'futimesat', 'utimensat', 'inotify_add_watch',
     'listxattr', 'llistxattr', 'flistxattr', 'chdir', 'fchdir', 'execve', 'execveat',
 )  # fmt: skip
+_SEARCHES = ('readlink', 'readlinkat', 'statfs')
 _ATTRIBUTES = tuple(f'{form}{verb}xattr' for verb in ('set', 'get', 'remove') for form in ('', 'l', 'f'))
 _IDS = ('getuid', 'geteuid', 'getgid', 'getegid', 'getresuid', 'getresgid', 'capget', 'capset')
 _WITH_IDS = frozenset((*SWITCHES, *CHOWNS, *_STATS, *_IDS, 'getgroups', 'getsockopt'))
@@ -66,7 +67,7 @@ _OF_ALL: dict[str, Rule] = {
 }
 _OF_ROOT = _OF_ALL | {'open': if_flags(1, _CREATING), 'openat': if_flags(2, _CREATING)}
 _OF_OTHERS = _OF_ALL | {
-    **dict.fromkeys((*SWITCHES, *_USES, *_ATTRIBUTES, *_IDS), always),
+    **dict.fromkeys((*SWITCHES, *_USES, *_SEARCHES, *_ATTRIBUTES, *_IDS), always),
     'prctl': if_among({0: ids.OPTIONS}),
     'connect': unless_among({2: _IP_ADDRESS_BYTES}),
     'kill': unless_among({1: [signal.SIGURG]}),  # PostgreSQL wakes its processes with it, and others ignore it
@@ -118,6 +119,7 @@ _OWN: dict[str, CheckedHandler] = {
     **_around(files.attribute, _ATTRIBUTES),
     **_around(ids.switch, SWITCHES, whole_filter=WHOLE),
     **_around(ids.change, ['capset']),
+    **dict.fromkeys(_SEARCHES, files.search),
     **dict.fromkeys(('chdir', 'fchdir'), files.chdir),
     **dict.fromkeys(('execve', 'execveat'), files.execute),
     **dict.fromkeys(('unshare', 'setns'), ids.change_namespace),

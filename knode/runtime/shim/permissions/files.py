@@ -81,6 +81,15 @@ def chdir(t: CheckedThread) -> Answer:
     return PROCEED
 
 
+def search(t: CheckedThread) -> Answer:
+    """Serve a call that needs no right but that to search the directories of its path."""
+    at = 1 if t.call == 'readlinkat' else 0
+    path = t.text(at)
+    if path:
+        t.view.find(t, t.directory(at), path, t.call == 'statfs')
+    return PROCEED
+
+
 def execute(t: CheckedThread) -> Answer:
     """Check the right to a program, and take the capabilities that it will lack. The kernel's root would keep them."""
     node = t.existing(0) if t.call == 'execve' else t.existing(1, t.integer(4))

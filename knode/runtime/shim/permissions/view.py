@@ -77,7 +77,8 @@ class _File(Node):
     def describe(self, mode: int, inode: int) -> None:
         self.kind = mode & FILE_TYPE_MASK
         self.inode = inode
-        self.searchable = mode & _SEARCHABLE == _SEARCHABLE  # a note changes only the bits of the owner
+        # Reading the note of each directory would double the cost of a path. It can only take the owner's bits away.
+        self.searchable = mode & _SEARCHABLE == _SEARCHABLE
 
     def attribute(self, name: str) -> bytes:
         return super().attribute(CAPABILITY if name == layers.CAPABILITY else name)
@@ -143,7 +144,8 @@ class KernelView(View):
         if node.kind in {S_IFIFO, S_IFLNK} and self.tree_at(node.name) is not STREAMS:
             # The note of a special file lies in its directory.
             with contextlib.suppress(OSError, LeftToKernel):
-                named = self.walk(t, self.current_root(), node.name, False, checked=False)
+                root = self.current_root()
+                named = self.walk(t, root, node.name.removeprefix(root.path.rstrip(b'/')), False, checked=False)
                 if named.inode == node.inode:
                     return named
         if node.kind == S_IFLNK:  # `link` has to be followed

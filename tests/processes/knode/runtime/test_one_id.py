@@ -21,7 +21,7 @@ from knode.runtime.shim.namespaced import SYS_PTRACE
 from knode.runtime.shim.permissions import mounts
 from knode.runtime.tracer.filesystem.layers import UNKNOWN_OWNER
 from tests.lab.waiting import until
-from tests.support.knode.runtime.one_id import USUAL, Pod, driver_with, image_layer
+from tests.support.knode.runtime.one_id import PYTHON, USUAL, Pod, driver_with, image_layer
 from tests.support.paths import ROOT
 
 pytestmark = pytest.mark.needs('userns', 'busybox')
@@ -87,6 +87,7 @@ REFUSED = (
     'cat /etc/shadow',
     'cat /root/key',
     'cd /root',
+    'stat -f /root/key',
     '/bin/only-root',
     'chown 0 /app/config',
     'chgrp 0 /app/config',
@@ -367,6 +368,37 @@ async def test_a_container_that_asks_for_sys_ptrace_is_not_traced_and_says_so(po
     assert await pod.sh('touch /new', user='app', **privileged) == ['touch: /new: Permission denied']
     script = 'mount -t tmpfs own /root; mkdir /root/d; chown 70 /root/d; su app -c "touch /root/d/new /new"'
     assert await pod.sh(script, **privileged) == ['touch: /new: Permission denied']
+
+
+RANDOM = f"""
+import os, sys
+sys.path.insert(0, {str(ROOT)!r})
+from tests.support.tracer import operations
+# The owner of a directory may search it if all others may. docs/run/containers.md lists that.
+operations.MODES = [mode for mode in operations.MODES if mode != 0o077]
+os.chroot('/top')
+os.chdir('/')
+print(*map(ascii, operations.Operations(int(sys.argv[1])).run(400)), sep='\\n')
+"""
+
+
+@pytest.mark.needs('root')
+@pytest.mark.parametrize('seed', range(int(os.environ.get('TRACER_SEEDS', '3'))))
+@pytest.mark.repetition('seed')
+async def test_random_operations_of_changing_users_have_the_results_that_they_have_with_real_ids(tmp_path, seed):
+    logs = []
+    for ids in (UserIdMode.SINGLE, UserIdMode.ROOT):
+        pod = await Pod(driver_with(ids), tmp_path / ids, image_layer(tmp_path / f'layer-{ids}', ids)).open()
+        (pod.directory / 'sealed/a').mkdir(parents=True)
+        sealed = Mount(f'{pod.directory}/sealed', '/top/sealed', read_only=True)
+        volumes = [replace(pod.data, target='/top/volume'), sealed, Mount(str(ROOT), str(ROOT), read_only=True)]
+        try:
+            logs.append(await pod.output(PYTHON, '-ISBc', RANDOM, str(seed), mounts=volumes))
+            assert pod.record().exit_code == 0, logs[-1]
+        finally:
+            await pod.driver.remove(pod.handle)
+            await pod.driver.close()
+    assert logs[0] == logs[1]
 
 
 def confine_zygote(monkeypatch, tmp_path, *, denied=(), has_listener=False):

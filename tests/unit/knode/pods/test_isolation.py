@@ -59,6 +59,7 @@ IN_GROUPS = AttemptFacts(cgroups=['procs'])
             [Gap.STAND_INS],
         ),
         (AttemptFacts(own_root=True), Limits(), {'ids': UserIdMode.SINGLE}, [Gap.FILE_PERMISSIONS]),
+        (AttemptFacts(own_root=True, checks_permissions=True), Limits(), {'ids': UserIdMode.SINGLE}, []),
         (AttemptFacts(own_root=True), Limits(), {'ids': UserIdMode.RANGE}, []),
         (AttemptFacts(), Limits(), {'ids': UserIdMode.SINGLE}, []),
         (IN_GROUPS, LIMITED, {'controllers': ['cpu', 'memory']}, []),

@@ -18,6 +18,7 @@ from tests.support.containers.sysctls import IN_DOCKER, IN_PODMAN, UBUNTU, Setti
 NO_NAMESPACE = dict.fromkeys(('mounts', 'pids', 'network'), 'no user namespace')
 NOT_FOR_USER = ImageRefusal(RefusalCause.NO_USER_NAMESPACE, '1000')
 NO_OVERLAY = ImageRefusal(RefusalCause.NO_OVERLAY, '/mnt/c: invalid argument')
+EMULATED = 'a single user id in each container (others and file permissions are emulated)'
 NO_REGISTRY = ImageRefusal(RefusalCause.NO_REGISTRY)
 
 
@@ -112,8 +113,17 @@ def test_a_kernel_without_the_newer_mount_calls_isolates_nothing(monkeypatch):
 def test_a_user_with_a_single_id_is_shown_the_command_that_gives_more(monkeypatch, tool, ranges, remedy):
     monkeypatch.setattr('shutil.which', lambda name: tool)
     monkeypatch.setattr(capabilities, 'subordinate_ranges', lambda path: ranges)
-    assert rows(UserIdMode.SINGLE)['users'] == ('a single user id in each container', remedy)
+    assert rows(UserIdMode.SINGLE)['users'] == (EMULATED, remedy)
     assert rows(UserIdMode.RANGE)['users'] == ('65536 user ids in each container', '')
+
+
+def test_a_node_with_a_single_id_warns_only_if_it_may_not_trace():
+    refusals = {'permissions': 'ptrace is refused'}
+    assert 'no file permissions: ptrace is refused' in rows(UserIdMode.SINGLE, refusals)['users'][0]
+    [(reason, text)] = capabilities.node_warnings(Capabilities(ids=UserIdMode.SINGLE, refusals=refusals))
+    assert reason == 'SingleUser'
+    assert 'file permissions are not checked' in text
+    assert list(capabilities.node_warnings(Capabilities(ids=UserIdMode.SINGLE))) == []
 
 
 def test_low_ports_are_listed_only_while_the_kernel_restricts_them():
@@ -137,5 +147,5 @@ def test_a_node_that_keeps_a_single_id_for_its_data_says_how_to_get_a_range(monk
     monkeypatch.setattr(capabilities, 'best_user_id_mode', lambda: UserIdMode.RANGE)
     can = Capabilities(ids=UserIdMode.SINGLE, kept_ids=UserIdMode.SINGLE, refusals={})
     [row] = [row for row in capability_rows(can, None, Settings()) if row.what == 'users']
-    assert row.have == 'a single user id in each container, as when the data were written'
+    assert row.have == f'{EMULATED}, as when the data were written'
     assert row.remedy == capabilities.TO_RANGE

@@ -124,7 +124,6 @@ async def test_a_program_gets_the_ids_and_capabilities_that_it_asks_for(secured)
         (RANGE, IMAGE, {'privileged': True}, 'SecurityNotEnforced', 'this node agent is not root'),
         (TRACED, IMAGE, {'privileged': True}, 'SecurityNotEnforced', 'no real privileges'),
         (TRACED, IMAGE, {'capabilities': {'add': ['NET_ADMIN']}}, 'SecurityNotEnforced', 'no real privileges'),
-        (SINGLE, IMAGE, {'fsGroup': 5}, 'SingleUser', 'one user id'),
         (ROOT, IMAGE, {'appArmorProfile': {'type': 'RuntimeDefault'}}, 'SecurityNotEnforced', 'appArmorProfile'),
         (ROOT, IMAGE, {'capabilities': {'add': ['CAP_KILL']}}, 'UnknownCapability', 'leave out the prefix CAP_'),
     ],

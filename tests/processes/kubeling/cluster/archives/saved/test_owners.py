@@ -91,7 +91,8 @@ def restored(run, tree: Path, old: str, new: str) -> Path:
 
 
 @pytest.mark.parametrize('way', ['save', 'backup', 'change of sandbox'])
-def test_the_owners_of_a_volume_survive_a_time_of_tracing(run, tmp_path, way):
+@pytest.mark.parametrize('ids', ['traced', 'single'])
+def test_the_owners_of_a_volume_survive_a_time_as_notes(run, tmp_path, way, ids):
     def move(tree, old, new):
         return moved(run, tree, 'volume', old, new) if way == 'save' else restored(run, tree, old, new)
 
@@ -103,13 +104,13 @@ def test_the_owners_of_a_volume_survive_a_time_of_tracing(run, tmp_path, way):
     for name, uid, mode in (('db', 999, 0o500), ('db/key', 0, 0o040), ('db/pipe', 7, 0o200), ('tool', 8, 0o4755)):
         os.chown(tree / name, uid, 5)
         (tree / name).chmod(mode)
-    back = traced = move(tree, 'root', 'traced')
+    back = traced = move(tree, 'root', ids)
     assert os.getxattr(traced / 'db/key', stored.ATTRIBUTE) == b'0:5:40'
     (traced / 'old').touch(0o600)
     if way == 'change of sandbox':
         mark_unowned(str(traced), UNOWNED_FOR_ROOT)
     else:
-        back = move(traced, 'traced', 'root')
+        back = move(traced, ids, 'root')
     assert owners(back) == owners(tree) | {'old': (0, 0, 0o600)}
     assert os.listxattr(back / 'db') == []
     assert os.listxattr(back) == ([] if way == 'backup' else [UNOWNED_FOR_ROOT])
