@@ -224,18 +224,13 @@ class OneIdChildren(Children):
             yield pid, code
 
     def _on_reports(self, events: int) -> None:
-        if events & select.POLLIN:
-            self._read_reports()
-        else:
-            self._end_tracer()
+        self._read_reports() if events & select.POLLIN else self._end_tracer()
 
     def _read_reports(self) -> None:
         """Note in the containers' records what the tracer has reported."""
         assert self._one_id.tracer
-        for name, text in map(json.loads, os.read(self._one_id.tracer.reports, 1 << 20).splitlines()):
-            c = self._containers.get(name)
-            if c is None:
-                continue
+        reports = map(json.loads, os.read(self._one_id.tracer.reports, 1 << 20).splitlines())
+        for c, text in [(self._containers[name], text) for name, text in reports if name in self._containers]:
             if text.startswith(NOT_SWITCHED):
                 c.record['meta'].setdefault('switch_error', text.removeprefix(NOT_SWITCHED))
             else:

@@ -44,10 +44,9 @@ class _Stops(CallStops[CheckedThread]):
             return
         t.is_recalled = False
         t.load()
-        if self.table.get(t.registers[CALL], ('',))[0] in calls.SWITCHES:
-            self.at_filter(t)
-        else:  # a signal handler runs first. The call then sends another notification
-            t.run()
+        # A signal handler may run first. The call then sends another notification.
+        is_switch = self.table.get(t.registers[CALL], ('',))[0] in calls.SWITCHES
+        self.at_filter(t) if is_switch else t.run()
 
 
 def new_thread(tid: int, container: CheckedContainer, user: User) -> CheckedThread:

@@ -43,5 +43,10 @@ def kill(t: CheckedThread) -> Answer:
     if t.user.effective & CAP_KILL or t.integer(0) <= 0:
         return PROCEED
     pid = t.container.pids.real(t.integer(0))
-    is_own = pid not in t.container.pod.threads and _ids_of(t, pid)[0] in t.user.ids.uids
-    return PROCEED if is_own or signals.may_send(t, pid, t.integer(1)) else -errno.EPERM
+    is_allowed = signals.may_send(t, pid, t.integer(1)) if pid in t.container.pod.threads else _is_own(t, pid)
+    return PROCEED if is_allowed else -errno.EPERM
+
+
+def _is_own(t: CheckedThread, pid: int) -> bool:
+    """Whether a process that is not traced has the thread's user. One that has ended may have had it."""
+    return _ids_of(t, pid)[0] in t.user.ids.uids or not host.start_ticks(pid)

@@ -66,9 +66,7 @@ class _ProcessFiles(Tree):
         if not task:
             return self._owner, rest
         thread = self._owner.container.pids.traced(int(task[0].rpartition(b'/')[2]))
-        if thread is None:
-            raise LeftToKernel
-        return thread, rest[task.end() :]
+        return thread or self._owner, rest[task.end() :]
 
     def note(self, host: bytes, found: os.stat_result) -> OwnerNote:
         uids, gids = self._owner.user.ids

@@ -1,6 +1,6 @@
 """With one user id, a container is refused what the kernel refuses it with real ids."""
 
-import errno
+import asyncio
 import os
 import signal
 import struct
@@ -11,11 +11,11 @@ import pytest
 
 from kcore.env import Env
 from knode.images.layers import roots
-from knode.localvolumes import operations
+from knode.localvolumes import operations, pause
 from knode.node.linux import userns
 from knode.node.linux.userns import UserIdMode
 from knode.runtime import zygote
-from knode.runtime.driver import Mount
+from knode.runtime.driver import ContainerSpec, Mount
 from knode.runtime.process import ProcessDriver
 from knode.runtime.shim.namespaced import SYS_PTRACE
 from knode.runtime.shim.permissions import mounts
@@ -48,11 +48,17 @@ def ids():
 
 
 @pytest.fixture
-async def pod(ids, tmp_path):
-    made = await Pod(driver_with(ids), tmp_path / 'pod', image_layer(tmp_path / 'layer', ids)).open()
-    yield made
+async def pod_later(ids, tmp_path):
+    """Opens the test's pod, which starts its zygote."""
+    made = Pod(driver_with(ids), tmp_path / 'pod', image_layer(tmp_path / 'layer', ids))
+    yield made.open
     await made.driver.remove(made.handle)
     await made.driver.close()
+
+
+@pytest.fixture
+async def pod(pod_later):
+    return await pod_later()
 
 
 def trying(*commands):
@@ -204,7 +210,7 @@ async def test_a_unix_socket_has_an_owner_and_names_the_user_of_its_peer(pod):
 
 
 OPENS = f"""{OUTCOME}
-import ctypes, struct
+import ctypes, resource, struct
 libc = ctypes.CDLL(None, use_errno=True)
 def openat2(directory, path, flags, mode):
     fd = libc.syscall(437, directory, path, struct.pack('3Q', flags, mode, 0x10), 24)  # RESOLVE_IN_ROOT
@@ -222,6 +228,8 @@ print(found.st_uid, oct(found.st_mode), os.fstat(os.open('/tmp/link', os.O_PATH 
 os.makedirs('/tmp/d/e')
 print(outcome(os.rename, '/tmp/d', '/tmp/d/e/f'), outcome(os.setxattr, '/etc/passwd', 'user.a', b''))
 print(os.listxattr('/tmp/a'), os.stat('/proc/thread-self/fd').st_uid in (0, 70), outcome(os.stat, '/proc/77'))
+resource.setrlimit(resource.RLIMIT_NOFILE, (3, 3))
+print(openat2(tmp, b'c', new, 0o600))
 """
 
 
@@ -233,6 +241,7 @@ async def test_every_way_to_create_a_file_gives_it_its_owner(pod):
         '70 0o100440 70',
         'EINVAL EACCES',
         '[] True ENOENT',
+        'EMFILE',
     ]
 
 
@@ -284,13 +293,15 @@ async def test_a_file_that_untraced_root_rewrites_stays_open_to_its_owner(pod):
 
 
 @BESIDE_KERNEL
+@pytest.mark.needs('util-linux')
 async def test_set_uid_programs_and_file_capabilities_work_unless_privileges_may_not_grow(pod):
-    script = 'mkdir /data/bin; cp /usr/bin/id /usr/bin/grep /data/bin; chmod 4755 /data/bin/id'
+    script = 'mkdir /data/bin; cp /usr/bin/id /usr/bin/grep /usr/bin/setpriv /data/bin; chmod 4755 /data/bin/[is]*'
     await pod.sh(script, mounts=[pod.data])
     raw = struct.pack('<5I', 0x02000001, 1 << 13, 0, 0, 0)
     await pod.python(f'import os; os.setxattr("/data/bin/grep", "security.capability", {raw!r})', mounts=[pod.data])
     script = '/data/bin/id -u; /data/bin/grep -c CapEff:.*2000 /proc/self/status'
     assert await pod.sh(script, user='app', mounts=[pod.data]) == ['0', '1']
+    assert await pod.sh('/data/bin/setpriv --reuid 9 id -u', user='app', mounts=[pod.data]) == ['9']
     assert await pod.sh(script, user='app', mounts=[pod.data], no_new_privs=True) == ['70', '0']
 
 
@@ -298,7 +309,9 @@ async def test_set_uid_programs_and_file_capabilities_work_unless_privileges_may
 @pytest.mark.needs('util-linux')
 async def test_the_kernel_knows_what_a_traced_process_keeps_and_gives_up(pod):
     keeping = '/usr/bin/setpriv --reuid 9 --inh-caps +sys_chroot --ambient-caps +sys_chroot chroot / id -u'
-    nested = '/usr/bin/unshare -U id -u; /usr/bin/setpriv --nnp grep NoNewPrivs /proc/self/status'
+    nested = (
+        '/usr/bin/unshare -U /usr/bin/setpriv --nnp id -u; /usr/bin/setpriv --nnp grep NoNewPrivs /proc/self/status'
+    )
     assert await pod.sh(f'{keeping}; su app -c "{nested}"') == ['9', '65534', 'NoNewPrivs:\t1']
 
 
@@ -312,6 +325,7 @@ async def test_exec_is_checked_like_its_container_also_after_a_restart_of_the_ag
     assert pod.record().facts.checks_permissions
 
 
+@pytest.mark.needs('util-linux')
 async def test_root_needs_no_tracer_until_it_switches_and_the_tracer_ends_with_the_last_container(pod):
     container = await pod.idle('/usr/bin/setpriv --reuid 0 --regid 0 --keep-groups true')
     assert not tracers(pod)
@@ -334,7 +348,8 @@ async def test_the_containers_that_depend_on_a_tracer_end_with_it_and_the_next_g
 
 
 async def test_no_path_leads_the_tracer_to_the_files_of_the_shim(pod):
-    await pod.idle(user='app')
+    await pod.idle(user='app', mounts=[Mount('/proc', '/of-machine', has_data=True), Mount(str(pod.volume), '/tmp')])
+    assert await pod.exec(pod.last, 'test -e /of-machine/self/status && echo found') == ['found']
     marker = pod.directory / 'marker'
     script = (
         f'for p in /proc/[0-9]*; do mkdir $p/root{marker} 2>&-; done; ln -s /proc/1/root /data/l; mkdir /data/l{marker}'
@@ -344,10 +359,21 @@ async def test_no_path_leads_the_tracer_to_the_files_of_the_shim(pod):
     assert not marker.exists()
 
 
+TRAP = """
+import ctypes, mmap
+code = mmap.mmap(-1, 4096, prot=7)
+code.write(bytes.fromhex('{}'))
+ctypes.CFUNCTYPE(None)(ctypes.addressof(ctypes.c_char.from_buffer(code)))()
+"""
+
+
 @BESIDE_KERNEL
 async def test_process_1_ends_with_a_fault_and_gets_only_the_signals_that_it_handles(pod):
     await pod.python('import ctypes, os; os.kill(1, 15); print("spared"); ctypes.string_at(1)', user='app')
     assert (pod.lines(), pod.record().signal) == (['spared'], signal.SIGSEGV)
+    breakpoint_ = {'x86_64': 'cc', 'aarch64': '000020d4'}[os.uname().machine]
+    await pod.python(TRAP.format(breakpoint_), user='app')
+    assert pod.record().signal in {signal.SIGTRAP, signal.SIGKILL}
 
 
 async def test_job_control_stops_a_traced_process(pod):
@@ -355,6 +381,7 @@ async def test_job_control_stops_a_traced_process(pod):
     assert await pod.sh(script, user='app') == ['stopped']
 
 
+@pytest.mark.needs('util-linux')
 async def test_a_container_that_asks_for_sys_ptrace_is_not_traced_and_says_so(pod):
     script = 'grep TracerPid /proc/self/status; touch /new && chown 5 /new; /usr/bin/setpriv --reuid 0 true'
     assert await pod.sh(script, user='app', capabilities=[*USUAL, SYS_PTRACE]) == [
@@ -366,8 +393,10 @@ async def test_a_container_that_asks_for_sys_ptrace_is_not_traced_and_says_so(po
     assert 'SYS_PTRACE' in facts.permissions_error
     privileged = {'capabilities': None, 'privileged': True}
     assert await pod.sh('touch /new', user='app', **privileged) == ['touch: /new: Permission denied']
-    script = 'mount -t tmpfs own /root; mkdir /root/d; chown 70 /root/d; su app -c "touch /root/d/new /new"'
-    assert await pod.sh(script, **privileged) == ['touch: /new: Permission denied']
+    script = (
+        'umount /data; mount -t tmpfs own /root; mkdir /root/d; chown 70 /root/d; su app -c "touch /root/d/new /new"'
+    )
+    assert await pod.sh(script, mounts=[pod.data], **privileged) == ['touch: /new: Permission denied']
 
 
 RANDOM = f"""
@@ -401,42 +430,155 @@ async def test_random_operations_of_changing_users_have_the_results_that_they_ha
     assert logs[0] == logs[1]
 
 
-def confine_zygote(monkeypatch, tmp_path, *, denied=(), has_listener=False):
-    """Start the next zygotes below a filter that denies some calls, or that has taken the listener."""
-    main = tmp_path / 'confined.py'
+async def test_a_paused_pod_goes_on_with_its_checks(pod):
+    container = await pod.idle('(while :; do echo >>/data/log; done &)', user='app', mounts=[pod.data])
+    for _ in pause._stop([pod.handle.pid], Env.real()):
+        await asyncio.sleep(0)
+    written = (pod.volume / 'log').stat().st_size if (pod.volume / 'log').exists() else 0
+    for pid in reversed(pause._below(pod.handle.pid)):
+        os.kill(pid, signal.SIGCONT)
+    assert await pod.exec(container, 'touch /new') == ['touch: /new: Permission denied']
+    await until(lambda: (pod.volume / 'log').exists() and (pod.volume / 'log').stat().st_size > written)
+
+
+EDGES = f"""{OUTCOME}
+import ctypes, signal, socket, struct, subprocess
+libc = ctypes.CDLL(None, use_errno=True)
+def call(name, *arguments):
+    return errno.errorcode[ctypes.get_errno()] if getattr(libc, name)(*arguments) else 'ok'
+root = os.open('/', os.O_PATH)
+print(call('fchownat', root, b'missing', 1, 1, 0), call('fchownat', root, b'etc', 9, 9, 0))
+other = subprocess.Popen(['sleep', '600'])
+os.setuid(9)
+print(os.stat('/etc').st_uid, outcome(os.kill, other.pid, 0), outcome(os.kill, 777, 0), outcome(os.kill, 0, 0))
+print(outcome(os.execv, '/tmp', ['x']), outcome(os.fstat, 77), call('capset', struct.pack('Ii', 1, 0), None))
+ours, theirs = socket.socketpair()
+print(call('getsockopt', 77, 1, 17, None, None), len(ours.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 4)))
+print(outcome(socket.socket(socket.AF_UNIX).connect, '/bin'), outcome(os.stat, '/proc/self/task/777/cwd'))
+print(outcome(os.stat, f'/proc/{{other.pid}}/root'), call('faccessat', os.open('/proc/self', 0), b'sys', 0, 0))
+os.symlink('nowhere', '/tmp/link')
+link = os.open('/tmp/link', os.O_PATH | os.O_NOFOLLOW)
+os.unlink('/tmp/link')
+print(outcome(os.fstat, link), 'Uid:\\t9\\t9' in open('/proc/thread-self/status').read())
+"""
+
+
+@BESIDE_KERNEL
+async def test_calls_with_bad_arguments_and_for_other_processes_fail_as_in_the_kernel(pod):
+    assert await pod.python(EDGES) == [
+        'ENOENT ok',
+        '9 EPERM ESRCH ok',
+        'EACCES EBADF EINVAL',
+        'EBADF 4',
+        'EACCES ENOENT',
+        'EACCES ENOENT',
+        'ok True',
+    ]
+
+
+async def test_a_pod_in_the_machines_pid_namespace_is_checked_and_also_runs_programs_of_the_machine(pod, tmp_path):
+    shared = await Pod(pod.driver, tmp_path / 'shared', pod.layer).open(host_pids=True)
+    try:
+        script = 'su app -c \'grep -c "Uid:.70" /proc/self/status; kill -0 $$ && touch /new\''
+        assert await shared.sh(script) == ['1', 'touch: /new: Permission denied']
+        spec = ContainerSpec(
+            'host', 'host', 0, ['/bin/true'], {}, '/', f'{tmp_path}/log', staging=f'{tmp_path}/staging'
+        )
+        await pod.driver.start(shared.handle, spec)
+        record = await shared.ended('host')
+        assert (record.reason, record.facts.checks_permissions) == ('Completed', False)
+    finally:
+        await pod.driver.remove(shared.handle)
+
+
+def before_zygote(monkeypatch, tmp_path, code):
+    """Run some code at the start of the next zygotes."""
+    main = tmp_path / 'zygote.py'
     main.write_text(f"""
-import os, runpy, sys
+import errno, os, runpy, sys
 sys.path.insert(0, {str(ROOT)!r})
-from kcore.tracing import seccomp
-from knode.node.linux import host
-host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
-rule = seccomp.filter_rule({denied!r}, seccomp.ERRNO | {errno.EPERM})
-if 'KUBELING_ZYGOTE_ENTERED' not in os.environ:
-    listener = seccomp.install(seccomp.build_filter(rule, foreign=seccomp.ALLOW), listen={has_listener})
-    if listener >= 0:
-        os.set_inheritable(listener, True)
-        sys.orig_argv += ['user=-1', f'router={{listener}}']  # its shims keep this descriptor
+{code}
 runpy.run_path({str(zygote.SHIM_MAIN)!r}, run_name='__main__')
 """)
     monkeypatch.setattr(zygote, 'SHIM_MAIN', main)
 
 
-@pytest.fixture
-def without_ptrace(monkeypatch, tmp_path):
-    confine_zygote(monkeypatch, tmp_path, denied=['ptrace'])
+def confined(*, denied=(), has_listener=False):
+    """The code for a filter that denies some calls, or takes the listener."""
+    return f"""
+from kcore.tracing import seccomp
+from knode.node.linux import host
+host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
+rule = seccomp.filter_rule({denied!r}, seccomp.ERRNO | errno.EPERM)
+if 'KUBELING_ZYGOTE_ENTERED' not in os.environ:
+    listener = seccomp.install(seccomp.build_filter(rule, foreign=seccomp.ALLOW), listen={has_listener})
+    if listener >= 0:
+        os.set_inheritable(listener, True)
+        sys.orig_argv += ['user=-1', f'router={{listener}}']  # its shims keep this descriptor
+"""
 
 
-@pytest.fixture
-def without_listener(monkeypatch, tmp_path):
-    confine_zygote(monkeypatch, tmp_path, has_listener=True)
+def failing(name, error='OSError(errno.EIO, "broken")'):
+    """The code that makes a function raise an error. name: its path below `knode.runtime`."""
+    module, _, attribute = name.partition(':')
+    return f"""
+import knode.runtime.{module} as module
+def fail(*_):
+    raise {error}
+module.{attribute} = fail
+"""
 
 
-@pytest.fixture
-def without_both(monkeypatch, tmp_path):
-    confine_zygote(monkeypatch, tmp_path, denied=['ptrace'], has_listener=True)
+@pytest.mark.parametrize(
+    ('broken', 'why'),
+    [
+        ('shim.one_id:PodTracer.__init__', 'tracer: broken'),
+        ('shim.permissions.service:_confine', 'setting up user: '),
+        ('shim.permissions.service:CheckingService._admit', 'setting up user: tracer: broken'),
+    ],
+)
+async def test_no_container_runs_unchecked_because_its_tracer_has_failed(monkeypatch, tmp_path, pod_later, broken, why):
+    before_zygote(monkeypatch, tmp_path, failing(broken))
+    pod = await pod_later()
+    record = await pod.ended(await pod.start('true', user='app'))
+    assert record.reason == 'StartError'
+    assert why in record.message
+    if not broken.endswith('_admit'):
+        assert '0' not in await pod.sh('su app -c "id -u"')
 
 
-async def test_where_tracing_is_forbidden_containers_run_unchecked_and_say_why(without_ptrace, pod, monkeypatch):
+@pytest.mark.parametrize(
+    ('broken', 'error', 'reported'),
+    [
+        (
+            'tracer.files.rights:check_entry',
+            'KeyError',
+            ('mkdir (KeyError in the tracer)', 'mkdirat (KeyError in the tracer)'),
+        ),
+        ('tracer.files.rights:user_after_exec', 'OSError(errno.ESRCH, "gone")', ()),
+    ],
+)
+async def test_a_fault_of_the_tracer_kills_the_process(monkeypatch, tmp_path, pod_later, *, broken, error, reported):
+    before_zygote(monkeypatch, tmp_path, failing(broken, error))
+    pod = await pod_later()
+    assert (await pod.ended(await pod.start('mkdir', '/tmp/new', user='app'))).signal == signal.SIGKILL
+    await until(lambda: bool(pod.record().facts.refused_calls) == bool(reported))
+    assert {*pod.record().facts.refused_calls} <= {*reported}
+
+
+async def test_a_switch_fails_if_the_tracer_cannot_describe_its_container(monkeypatch, tmp_path, pod_later):
+    before_zygote(monkeypatch, tmp_path, failing('shim.permissions.service:CheckingService._container'))
+    assert await (await pod_later()).sh('su app -c "id -u" 2>&- || echo failed') == ['failed']
+
+
+async def test_a_chown_reports_success_where_no_memory_can_be_read(monkeypatch, tmp_path, pod_later):
+    before_zygote(monkeypatch, tmp_path, failing('shim.permissions.threads:CheckedMemory.open', 'PermissionError'))
+    assert await (await pod_later()).sh('chown 70 /etc/passwd && echo done') == ['done']
+
+
+async def test_where_tracing_is_forbidden_containers_run_unchecked_and_say_why(monkeypatch, tmp_path, pod_later):
+    before_zygote(monkeypatch, tmp_path, confined(denied=['ptrace']))
+    pod = await pod_later()
     assert await pod.sh('touch /new; id -u', user='app') == ['70']
     assert 'ptrace is refused' in pod.record().facts.permissions_error
     assert await pod.sh('chown 70 /etc/passwd; su app -c "id -u"') == ['0']
@@ -449,11 +591,15 @@ async def test_where_tracing_is_forbidden_containers_run_unchecked_and_say_why(w
     assert 'ptrace is refused' in driver.capabilities.refusals['permissions']
 
 
-async def test_root_is_traced_from_its_start_where_the_agents_sandbox_has_the_listener(without_listener, pod):
+async def test_root_is_traced_from_its_start_if_the_listener_is_taken(monkeypatch, tmp_path, pod_later):
+    before_zygote(monkeypatch, tmp_path, confined(has_listener=True))
+    pod = await pod_later()
     assert await pod.sh('su app -c "id -u; touch /new"') == ['70', 'touch: /new: Permission denied']
 
 
-async def test_a_switch_only_reports_success_without_a_listener_and_without_tracing(without_both, pod):
+async def test_a_switch_only_reports_success_without_a_listener_and_tracing(monkeypatch, tmp_path, pod_later):
+    before_zygote(monkeypatch, tmp_path, confined(denied=['ptrace'], has_listener=True))
+    pod = await pod_later()
     assert await pod.sh('su app -c "id -u"') == ['0']
     assert 'will keep seeing root' in pod.record().facts.switch_error
 
