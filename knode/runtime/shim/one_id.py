@@ -153,7 +153,6 @@ class OneIdChildren(Children):
 
     def __init__(self, containers: Mapping[str, Container], loop: Loop, changed: Callable[[Container], None]) -> None:
         super().__init__(containers, loop, changed)
-        self._loop = loop
         self._sandbox = self._one_id = OneIdSandbox()
         self._served: set[str] = set()
         """The containers that depend on the tracer."""
