@@ -89,9 +89,8 @@ async def _work(pod: Pod, work: Work, capabilities: Sequence[int]) -> dict[str, 
     mounts = [pod.data, Mount(f'{pod.directory}/shm', '/dev/shm')]
     await pod.open()
     try:
-        container = await pod.idle(
-            f'({work.before}) >/dev/null 2>&1', user='app', capabilities=capabilities, mounts=mounts
-        )
+        container = await pod.idle(user='app', capabilities=capabilities, mounts=mounts)
+        await pod.exec(container, f'({work.before}) >/dev/null 2>&1')
         before = _cpu_s(pod)
         began = now()
         printed = await pod.exec(container, f'{work.command.format(size=work.size)} && echo done')
