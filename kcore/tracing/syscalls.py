@@ -106,6 +106,7 @@ TABLE: dict[str, tuple[int, int | None]] = {
     'mq_unlink': (241, 181),
     'msgctl': (71, 187),
     'msgget': (68, 186),
+    'munmap': (11, 215),
     'nanosleep': (35, 101),
     'newfstatat': (262, 79),
     'open': (2, None),

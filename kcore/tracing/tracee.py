@@ -57,11 +57,6 @@ class Tracee(Registers):
         super().__init__(tid)
         self._mask = _Word()
 
-    def seize(self) -> None:
-        """Begin to trace. A call in which the thread waits is interrupted and made again. Raises PermissionError."""
-        system.trace(_PTRACE_SEIZE, self.tid, 0, _OPTIONS)
-        system.trace(_PTRACE_INTERRUPT, self.tid)
-
     def resume(self, number: int = 0) -> None:
         """Let it run to the next entry or exit of a call, and deliver the signal `number` if that is not 0."""
         ptrace(_PTRACE_SYSCALL, self.tid, None, number)

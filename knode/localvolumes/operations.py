@@ -78,7 +78,7 @@ def create(home: str, size: int, source: str, agent: int | None = None, *, ids: 
             else:
                 os.mkdir(draft)
                 os.chmod(draft, 0o777)  # noqa: S103 — for containers of any user; the home keeps other users out
-                if ids is UserIdMode.TRACED:
+                if ids and ids.has_notes:
                     stored.give_to_root(draft)
             os.rename(draft, data)
         os.fsync(fd)
@@ -320,7 +320,7 @@ def recycle(path: str, keep: list[str]) -> Status:
 
 def give_to_group(path: str, gid: int, always: bool, *, ids: UserIdMode | None = None) -> Status:
     """Apply `fsGroup`. A group outside the user namespace is replaced by the agent's, which such a pod also gets."""
-    if ids is UserIdMode.TRACED:
+    if ids and ids.has_notes:
         noted.give_to_group(f'{path}/.', gid, always=always)
         return {}
     with trees.opened('/proc/self/gid_map') as fd:

@@ -15,7 +15,6 @@ from pathlib import Path, PurePosixPath
 from knode.node.errors import VolumeError
 from knode.node.linux import userns
 from knode.node.linux.asroot import ChildFailed, RootCall
-from knode.node.linux.userns import UserIdMode
 from knode.runtime.node_root import CreateIfMissing, OpenedPath
 from knode.runtime.shim.mounts import open_within
 from knode.runtime.tracer.filesystem import stored
@@ -36,8 +35,8 @@ class SiblingRoot:
     async def open(self, path: str, missing: CreateIfMissing = '') -> AsyncIterator[OpenedPath]:
         """Open a path. missing: what to create if it does not exist. Raises OSError, VolumeError."""
         root = str(self.directory.resolve())
-        is_traced = bool(missing) and userns.in_use() is UserIdMode.TRACED
-        opening = partial(_open, root, path, missing, is_traced=is_traced)
+        ids = userns.in_use() if missing else None
+        opening = partial(_open, root, path, missing, has_notes=bool(ids and ids.has_notes))
         try:
             fd = opening()
         except PermissionError:  # a container's user has closed a directory on the way
@@ -51,14 +50,14 @@ class SiblingRoot:
             os.close(fd)
 
 
-def _open(root: str, path: str, missing: CreateIfMissing, *, is_traced: bool) -> int:
+def _open(root: str, path: str, missing: CreateIfMissing, *, has_notes: bool) -> int:
     try:
         return open_within(root, path)
     except FileNotFoundError:
         if not missing:
             raise
     wanted = PurePosixPath(path)
-    parent = _open(root, str(wanted.parent), 'directory' if missing == 'directory' else '', is_traced=is_traced)
+    parent = _open(root, str(wanted.parent), 'directory' if missing == 'directory' else '', has_notes=has_notes)
     try:
         if missing == 'directory':
             os.mkdir(wanted.name, dir_fd=parent)
@@ -70,7 +69,7 @@ def _open(root: str, path: str, missing: CreateIfMissing, *, is_traced: bool) ->
         made = open_within(root, path)
         on_failure.callback(os.close, made)
         os.chmod(f'/proc/self/fd/{made}', 0o755 if missing == 'directory' else 0o644)
-        if is_traced:
+        if has_notes:
             stored.give_to_root(f'/proc/self/fd/{made}')
         on_failure.pop_all()
     return made

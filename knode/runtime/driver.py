@@ -46,7 +46,8 @@ class Capabilities:
     isolates_users: bool = False
     """Whether pods can have `hostUsers: false`."""
     refusals: Mapping[str, str] = field(default_factory=dict)
-    """Why each missing feature is missing, by its name: `mounts`, `pids`, `users`, `images` or `network`."""
+    """Why each missing feature is missing, by its name: `mounts`, `pids`, `users`, `images`, `network` or
+    `permissions`."""
     simulated: bool = False
     """Whether containers have no processes, so that mounts, privileges and hooks succeed without an effect."""
 
@@ -54,6 +55,11 @@ class Capabilities:
     def is_traced(self) -> bool:
         """Whether a tracer gives containers their files and users, in place of namespaces."""
         return self.ids is UserIdMode.TRACED
+
+    @property
+    def has_notes(self) -> bool:
+        """See `UserIdMode.has_notes`."""
+        return self.ids is not None and self.ids.has_notes
 
     @property
     def has_mounts(self) -> bool:

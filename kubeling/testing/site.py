@@ -232,7 +232,7 @@ class Site:
         from kubeling.cluster.directory import claims  # noqa: PLC0415 — Linux only
         from kubeling.cluster.lifecycle import ports  # noqa: PLC0415 — Linux only
         from kubeling.cluster.plan import ClusterPlan  # noqa: PLC0415
-        from kubeling.cluster.settings import network, sandbox  # noqa: PLC0415 — Linux only
+        from kubeling.cluster.settings import network  # noqa: PLC0415 — Linux only
 
         if not claims.SOCKETS.exists():
             raise UsageError('pods="process" needs Linux')
@@ -245,8 +245,6 @@ class Site:
             given |= self._named_ranges()
         if self._shape.pod_network is None:
             given |= override(pod_network=default_network())
-        if TEST_CLUSTERS.policy.needs_file_permissions:
-            given = sandbox.with_file_permissions(given)
         layout = Layout(self.folder).changed(given | override(stores=1))  # the store runs in this process
         try:
             layout = network.chosen(layout, given)

@@ -72,7 +72,7 @@ class Mounts:
             mount = _mount(state, m, volume, sub)
             if claims.name_of(state.pod, volume):
                 mount = mount_options.applied_to(mount, self._host.env.disk, state, m['name'])
-            if can.is_traced:
+            if can.has_notes:
                 mount = _with_owners(mount, state.pod, volume)
             image = container.volume_images.get(m['name'])
             if image is None:

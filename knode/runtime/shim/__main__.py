@@ -49,6 +49,11 @@ def main() -> None:
         children = TracedChildren
     elif len(sys.argv) > 1 and ENTERED not in os.environ:
         _enter(kept)
+    if sys.argv[1:2] == [userns.UserIdMode.SINGLE]:
+        from knode.runtime.shim import one_id  # noqa: PLC0415 — other shims stay small
+
+        children = one_id.OneIdChildren
+        one_id.machine()
     inheritance.reset_limits()
     host.close_all_but(int(kept.get('router', -1)))
     own_code.keep()  # pods outlive an upgrade, and their shims, tracers and stand-ins go on loading modules
@@ -102,7 +107,7 @@ def _answer(request: dict[str, Any], agent: Client, children: type[Children]) ->
         if 'probe' in request:
             from knode.runtime.shim import probe  # noqa: PLC0415 — needed once, in this fork alone
 
-            agent.send({'id': 0, 'ok': probe.look()})
+            agent.send({'id': 0, 'ok': probe.look() | children.refusals()})
         elif 'operation' in request:
             agent.send({'id': 0, 'ok': node_root.run(request['operation'], request['node_root'])})
             agent.wait_for_close()  # the agent opens our descriptors through /proc

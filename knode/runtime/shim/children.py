@@ -14,9 +14,6 @@ from knode.runtime.shim.loop import Loop
 from knode.runtime.shim.namespaced import NamespaceSandbox
 from knode.runtime.shim.pids import ALL_PROCESSES, KILL, Pids, keep_namespace, kill, kill_group
 from knode.runtime.shim.sandbox import ShimSandbox, StartError
-from knode.runtime.shim.switches import Switches
-
-UNSEEN = "A process that switches user will keep seeing root: the agent's own sandbox has taken seccomp notifications"
 
 
 class Session(NamedTuple):
@@ -49,7 +46,6 @@ class Children:
         self._helpers: set[int] = set()
         """The pids of the children that belong to the sandbox, and to no container."""
         self._own_ids: own_ids.OwnIds | None = None
-        self._switches = Switches(loop, self._users)
         self._loop = loop
         self._pause: pause.Pause | None = None
 
@@ -74,20 +70,16 @@ class Children:
         c.remember(spec | started.resolved)
         user = started.resolved
         if user:
-            groups = [user['gid']] if spec.get('one_id') else user['groups']
-            c.record['meta']['user'] = {'uid': user['uid'], 'gid': user['gid'], 'supplementalGroups': groups}
-            if spec.get('one_id') and started.listener < 0 and not user['uid']:
-                c.record['meta']['switch_error'] = UNSEEN
-        self._serve_switches(c, started.listener)
+            c.record['meta']['user'] = {'uid': user['uid'], 'gid': user['gid'], 'supplementalGroups': user['groups']}
+        self._listen(c, started.listener)
 
-    def _serve_switches(self, c: Container, listener: int) -> None:
-        def complain(why: str) -> None:
-            if 'switch_error' not in c.record['meta']:
-                c.record['meta']['switch_error'] = why
-                self._changed(c)
+    def _listen(self, c: Container, listener: int) -> None:
+        """Take over the `listener` of a process that has started. Only the sandbox of `one_id` gives any."""
 
-        if listener >= 0:
-            self._switches.serve(listener, complain)
+    @staticmethod
+    def refusals() -> dict[str, str]:
+        """Why the machine lacks each feature that only this kind of pod needs, as for `probe.look`."""
+        return {}
 
     def _spawn(self, c: Container, spec: dict[str, Any], stdio: Sequence[int], *, tty: bool) -> Started:
         """Start the container in the PID namespace that its spec asks for."""
@@ -146,7 +138,7 @@ class Children:
         except OSError as e:
             raise StartError(f'unable to start container process: {e.strerror}') from e
         self.sessions[started.pid] = session._replace(host_pid=started.host_pid)
-        self._serve_switches(c, started.listener)
+        self._listen(c, started.listener)
         return started.pid
 
     def _beside(self, c: Container) -> AbstractContextManager[int]:
@@ -161,10 +153,6 @@ class Children:
                 return
             if pid == 0:
                 return
-            if os.WIFSTOPPED(status):  # only traced threads report that
-                self._switches.stopped(pid, status)
-                continue
-            self._switches.ended(pid)
             yield pid, os.waitstatus_to_exitcode(status)
 
     @property

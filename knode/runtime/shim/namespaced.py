@@ -29,6 +29,8 @@ class NamespaceSandbox:
 
     def __init__(self) -> None:
         self.users = Users()
+        self.kept_open: list[int] = []
+        """Further descriptors that a process of an image needs until its exec."""
 
     def enter(self, spec: Spec, *, beside: int, tty: bool, report: int) -> None:
         if spec.get('own_mounts'):
@@ -38,7 +40,8 @@ class NamespaceSandbox:
             keyrings.leave(privileged=spec['privileged'])
         if spec.get('root'):  # no link of /proc may lead out of the container
             kernel.suspend_capabilities(SYS_PTRACE)
-            kernel.close_descriptors(but=(report, *self.users.namespaces.values(), *spec.get('own_ids', ())[:1]))
+            namespaces = (*self.users.namespaces.values(), *spec.get('own_ids', ())[:1])
+            kernel.close_descriptors(but=(report, *namespaces, *self.kept_open))
 
     def become_user(self, spec: Spec, *, first: bool) -> dict[str, int]:
         if first and spec.get('adopts') and spec['uid']:

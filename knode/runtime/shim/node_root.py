@@ -17,9 +17,10 @@ from typing import Any
 
 from knode.node.linux import kernel
 from knode.node.linux.kernel import MS_BIND, MS_NODEV, MS_NOSUID, MS_RDONLY, MS_REC, MS_SHARED, MS_SLAVE
-from knode.runtime.shim import pod_volumes
+from knode.runtime.shim import pod_volumes, single_user
 from knode.runtime.shim.contract import NODE_ROOT_FD, OF_KERNEL, SHM
 from knode.runtime.shim.mounts import UNDER, cover, detach_all, open_within
+from knode.runtime.tracer.filesystem import stored
 
 
 def enter(namespace: int) -> None:
@@ -47,6 +48,7 @@ def run(operation: Mapping[str, Any], namespace: int) -> dict[str, Any]:
             return {'pid': os.getpid(), 'failed': failed}
         trees = pod_volumes.copy_volumes(operation['shim'], operation['volumes']) if operation.get('volumes') else {}
         enter(namespace)
+        has_notes = single_user.has_one_id()
         _confine(operation['root'])
         if 'show' in operation:
             pod_volumes.show(operation['show'], trees, operation['links'])
@@ -59,7 +61,10 @@ def run(operation: Mapping[str, Any], namespace: int) -> dict[str, Any]:
                 with contextlib.suppress(FileNotFoundError):
                     os.rmdir(os.path.realpath(path))
             return {}
+        is_new = not os.path.exists(operation['open'])
         path = _make(operation['open'], operation['missing'])
+        if is_new and has_notes and operation['missing']:
+            stored.give_to_root(path)
         return {'pid': os.getpid(), 'fd': open_within('/', path), 'path': path}
     except OSError as e:
         return {'errno': e.errno or errno.EIO, 'path': e.filename}

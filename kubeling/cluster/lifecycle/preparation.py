@@ -9,7 +9,6 @@ from pathlib import Path
 
 import psutil
 
-from kcore.contracts.gaps import Gap, refused_outside
 from kcore.env import Env
 from knode.node.linux import userns
 from kubeling.cluster.directory import claims, hints, intact, supervisors
@@ -38,7 +37,7 @@ def layout_for(
     before = _existing(data, env)
     given = with_implied(given)
     if before is None:
-        given = _for_strict_run(with_programs(given))
+        given = with_programs(given)
         base = network.chosen(Layout(data), network.with_default(given, ClusterSettings()) if has_pods_here else given)
     else:
         network.require_same(before, given)
@@ -70,15 +69,6 @@ def layout_for(
 
         return completed(wanted, given, env)
     return wanted.changed(override(control_plane_dir=''))
-
-
-def _for_strict_run(given: Overrides) -> Overrides:
-    """The settings of a new cluster, with the sandbox that a strict run around this process needs."""
-    if not (systems.IS_LINUX and Gap.FILE_PERMISSIONS in refused_outside()):
-        return given
-    from kubeling.cluster.settings.sandbox import with_file_permissions  # noqa: PLC0415 — Linux only
-
-    return with_file_permissions(given)
 
 
 def _with_new_workers(settings: ClusterSettings) -> tuple[str, ...]:

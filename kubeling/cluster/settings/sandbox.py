@@ -4,14 +4,12 @@ import functools
 from typing import cast
 
 from kcore.bad_setting import BadSetting
-from kcore.ip import IPV6
 from knode.node.linux import userns
 from knode.runtime.choice import SandboxKind, SandboxSetting, choose_sandbox
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.forks import in_a_fork
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings, family_option
-from kubeling.cluster.settings.overrides import Overrides, override
 
 
 def has_sandbox(settings: ClusterSettings) -> bool:
@@ -45,18 +43,6 @@ def _try_namespaces() -> str:
     from knode.network.netns.trial import private_network_refusal  # noqa: PLC0415 — each component would inherit it
 
     return private_network_refusal()
-
-
-def with_file_permissions(given: Overrides) -> Overrides:
-    """Let `auto` mean tracing where namespaces would have one user id, with which no file permissions are checked."""
-    wanted = given.values
-    has_ipv6 = wanted.ip_family not in {'', 'ipv4'} or IPV6 in wanted.families
-    if wanted.sandbox != 'auto' or has_ipv6 or userns.best_user_id_mode() is not userns.UserIdMode.SINGLE:
-        return given
-    try:
-        return given | override(sandbox=choose_sandbox('tracing', None).kind.value)
-    except BadSetting:  # the run will name the gap
-        return given
 
 
 def require_ipv6(layout: Layout) -> None:

@@ -41,7 +41,7 @@ FOR_EACH_USER = (
     'test_a_pod_gets_ids_of_its_own_under_root_and_a_clear_refusal_with_one_id',
     'test_replicas_on_one_port_all_serve_and_a_silent_pod_stays_unready',
     'test_only_root_formats_and_mounts_a_disk_which_keeps_its_files',
-    'test_a_pod_is_warned_if_a_process_with_threads_loses_its_user',
+    'test_a_container_that_is_not_root_is_refused_what_a_kubelet_refuses_it',
 )
 """The tests whose expectations depend on the user. CI runs each other test for one of the three."""
 IN_THE_TWIN = (

@@ -135,7 +135,7 @@ async def test_a_restricted_security_context_holds_for_exec_too(pods):
         status = dict(line.partition(':\t')[::2] for line in pods.sh('p', f'cat /proc/{process}/status').splitlines())
         assert (status['Uid'].split()[0], status['Gid'].split()[0]) == ('1234', '2345')
         assert (int(status['CapBnd'], 16), status['NoNewPrivs'], status['Seccomp']) == (0, '1', '2')
-        assert pods.single_user or '3000' in status['Groups'].split()
+        assert '3000' in status['Groups'].split()
     script = 'exec 2>&1; touch /state/x /tmp/x; unshare -U true; head -c3 /run/secrets/*/*/token'
     assert [line.split(': ')[-1] for line in pods.sh('p', script).splitlines()] == [
         'Read-only file system',
@@ -233,10 +233,6 @@ async def test_an_entry_point_below_an_init_gets_the_user_that_it_switches_to(po
     await pods.running('p')
     await says(pods, 'p', 'Ready to accept connections')
     assert pods.uid_of('p', '$(pidof redis-server)') == 999
-    if pods.single_user:
-        assert 'file permissions are not checked' in await pods.event('SingleUser', of_node=True)
-        await pods.create('q', 'true', securityContext={'fsGroup': 7})
-        assert 'fsGroup' in await pods.event('SingleUser')
 
 
 async def test_a_program_of_the_machine_with_another_user_may_enter_its_directory(pods):

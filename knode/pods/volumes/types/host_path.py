@@ -95,7 +95,7 @@ async def mount(volume: Volume, source: Obj, root: Root | None = None) -> None:
         try:
             is_new = is_missing(path)
             target = of_machine(Path(path), kind)
-            if is_new and volume.state.driver.capabilities.is_traced:
+            if is_new and volume.state.driver.capabilities.has_notes:
                 stored.give_to_root(target)
         except OSError as e:
             if e.errno not in {errno.EACCES, errno.EPERM, errno.EROFS}:

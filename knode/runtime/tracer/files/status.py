@@ -132,6 +132,8 @@ def _of_node(t: PodThread, result: _Stat, node: Node, address: int) -> int:
 
 
 def _of_descriptor(t: PodThread, result: _Stat, fd: int, address: int) -> Answer:
+    if not t.view.mounts:  # they are the kernel's, and no path of the machine tells them apart
+        return _of_node(t, result, t.view.opened(t, fd), address)
     link = b'/proc/%d/fd/%d' % (t.tid, fd)
     try:
         host = os.readlink(link)

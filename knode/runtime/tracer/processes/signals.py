@@ -82,7 +82,7 @@ def rt_sigtimedwait(t: PodThread) -> Steps:
     return result
 
 
-def _may_send(t: PodThread, tid: int, number: int) -> bool:
+def may_send(t: PodThread, tid: int, number: int) -> bool:
     """Whether a thread's user may signal another thread. A process outside the pod counts as root's."""
     if t.user.effective & CAP_KILL:
         return True
@@ -114,7 +114,7 @@ def _send(t: PodThread, call: str, ids: tuple[int, ...]) -> Answer:
     number = t.integer(len(ids))
     if tid <= 0 or not 0 <= number < signal.NSIG:
         return PROCEED  # the kernel names the fault
-    if not _may_send(t, tid, number):
+    if not may_send(t, tid, number):
         return -errno.EPERM
     if _is_spared(t, tid, number):
         return 0
@@ -154,11 +154,11 @@ def kill(t: PodThread) -> Answer:
     container = t.container
     if pid == -1:
         others = container.processes() - {t.process.pid, container.pids.init}
-        _send_each(t, {other for other in others if _may_send(t, other, number)}, number)
+        _send_each(t, {other for other in others if may_send(t, other, number)}, number)
         return 0 if others else -errno.ESRCH
     group = -pid or group_of(t.tid)
     members = {other for other in container.processes() if group_of(other) == group}
-    permitted = {member for member in members if _may_send(t, member, number)}
+    permitted = {member for member in members if may_send(t, member, number)}
     targets = {member for member in permitted if not _is_spared(t, member, number)}
     if targets == members and container.sees(group) and all(map(t.is_in_domain, members)):
         return PROCEED

@@ -60,7 +60,7 @@ class Unix:
         return machine.audit_socket(t) if is_audit else self._other(t)
 
     def bind(self, t: PodThread) -> Answer:
-        name = _read_name(t, t.arguments[1], t.integer(2))
+        name = read_name(t, t.arguments[1], t.integer(2))
         if not name:
             return self._other(t)
         if name.startswith(b'\0'):
@@ -122,12 +122,12 @@ class Unix:
         return self._send(t, at=4)
 
     def _send(self, t: PodThread, at: int) -> Answer:
-        name = _read_name(t, t.arguments[at], t.integer(at + 1))
+        name = read_name(t, t.arguments[at], t.integer(at + 1))
         return self._addressed(t, name, partial(_change_address, t, at)) if name else self._other(t)
 
     def sendmsg(self, t: PodThread) -> Answer:
         address, size, rest = _MESSAGE.unpack(t.read(t.arguments[1], _MESSAGE.size))
-        name = _read_name(t, address, size)
+        name = read_name(t, address, size)
         tail = control.translated(t, rest, lambda message: as_real(t, message))
         if not address and tail != rest:
             t.change(1, t.put(_MESSAGE.pack(0, 0, tail)))
@@ -146,7 +146,7 @@ class Unix:
                 t.change(2, place)
                 break
             if address:
-                name = _read_name(t, address, size)
+                name = read_name(t, address, size)
                 return self._send_first(t, name, rest) if name else self._other(t)
         return PROCEED
 
@@ -179,7 +179,7 @@ class Unix:
         if size > capacity:  # the real name was cut, but the one to show may fit
             whole = t.put(bytes(size))
             yield InjectedCall(t.call, fd, whole, length)
-        name = self.shown.get(_read_name(t, whole, size))
+        name = self.shown.get(read_name(t, whole, size))
         if name:
             shown = _FAMILY + name + (b'' if name.startswith(b'\0') else b'\0')
             t.write(address, shown.ljust(size, b'\0')[:capacity])
@@ -187,7 +187,7 @@ class Unix:
         return 0
 
 
-def _read_name(t: PodThread, address: int, size: int) -> bytes:
+def read_name(t: PodThread, address: int, size: int) -> bytes:
     """The name in the address of a Unix socket; empty for any other address."""
     if not address or not len(_FAMILY) < size <= _ADDRESS_BYTES:
         return b''

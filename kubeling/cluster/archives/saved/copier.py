@@ -87,7 +87,7 @@ class TreeCopier:
                 raise OSError(errno.EBADMSG, 'the files are damaged; pull or load the image again', tree)
         if kind == 'layer' and self._is_traced:
             return self._pack_plain_layer(tree)
-        if kind == 'volume' and self._is_traced:
+        if kind == 'volume' and self._ids.has_notes:
             return self._pack_noted_volume(tree, only)
         read = noted.Reader(tree, self._ids).attributes_of if kind == 'volume' else trees.attributes_of
 
@@ -150,7 +150,7 @@ class TreeCopier:
         if kind == 'layer' and self._is_traced:
             self._unpack_plain_layer(tree, part)
             return
-        writer = noted.Writer(self._ids)
+        writer = noted.Writer(self._ids if kind == 'volume' else None)
 
         def set_attributes(new: str, wanted: trees.Attributes) -> bool:
             if kind == 'files' and not (stat.S_ISREG(wanted.mode) or stat.S_ISDIR(wanted.mode)):
@@ -160,7 +160,7 @@ class TreeCopier:
             if kind == 'files':
                 return True
             extended = _kept(wanted, kind)
-            if self._is_traced:
+            if self._is_traced or (kind == 'volume' and self._ids.has_notes):
                 return writer.set_attributes(new, wanted._replace(extended=extended))
             owner = b'%d:%d' % (wanted.uid, wanted.gid)
             if kind == 'volume' and UNOWNED_XATTR in wanted.extended and not self._one_id:
