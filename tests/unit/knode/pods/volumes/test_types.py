@@ -283,7 +283,8 @@ def test_a_sandbox_shares_only_the_volumes_whose_mounts_propagate(make_pod, make
     pod = make_pod(containers=[{'name': 'c', 'volumeMounts': mounts}], volumes=[{'name': name} for name in modes])
     state = make_state(pod, can=ROOT)
     host = SimpleNamespace(
-        node_root=SimpleNamespace(namespace=9, inside=lambda path: '/a' if path.name == 'node' else '')
+        machine_programs='refuse',
+        node_root=SimpleNamespace(namespace=9, inside=lambda path: '/a' if path.name == 'node' else ''),
     )
     assert sharing.shared(host, state) == [str(state.paths.volumes / 'both')]
     assert sharing.shared(host, make_state(pod, can=TRACED)) == []
