@@ -76,6 +76,13 @@ def trace(request: int, tid: int, address: int = 0, data: int | bytearray = 0) -
     call('ptrace', request, tid, address, data if isinstance(data, int) else _buffer(data))
 
 
+def read_memory(tid: int, address: int, size: int) -> bytes:
+    """Read the memory of another process. Raises OSError."""
+    found = bytearray(size)
+    _transfer('process_vm_readv', tid, address, found)
+    return bytes(found)
+
+
 def write_memory(tid: int, address: int, data: bytes) -> None:
     """Write to the memory of another process. Raises OSError."""
     _transfer('process_vm_writev', tid, address, bytearray(data))

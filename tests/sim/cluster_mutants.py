@@ -23,7 +23,7 @@ CLUSTER_MUTANTS = (
            'return Watch(rv)', "return Watch('')"),
     # --- the watch cache ------------------------------------------------------------------------------------------
     Mutant('a restarted server resumes watches from before its start', 'cluster', 1, 'kapi/storage/cache.py',
-           'if from_rv < cache.history.floor:', 'if False:'),
+           'if from_rv < oldest:', 'if False:'),
     Mutant('a read does not ask for the revision of the store', 'cluster', 11, 'kapi/storage/cache.py',
            'rv = await self._barrier.revision()', 'rv = self.written'),
 )  # fmt: skip

@@ -122,7 +122,7 @@ class Gate:
             self._outlet.queue.drop(packet)
             return
         order = route.order(client, work) if route else []
-        if not order or not work.has_capacity(client):
+        if route is None or not order or not work.has_capacity(client):
             work.refused += 1
             self._outlet.refuse(packet)
             return
