@@ -28,6 +28,7 @@ from kubeling.cluster.directory.processes import (
 )
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import override
+from kubeling.cluster.settings.protection import protecting_variables
 
 SUPERVISOR = 'supervisor'
 FAULTS_VERSION = 2
@@ -72,9 +73,12 @@ def post(layout: Layout, name: str, env: Env) -> Iterator[None]:
     if sys.platform != 'linux':
         known.add(layout.data, env)
     path = layout.pid_file(name)
-    env.disk.replace(
-        path, pid_file_content(os.getpid(), path, installation=installation.record(), faults=FAULTS_VERSION)
-    )
+    facts = {
+        'installation': installation.record(),
+        'faults': FAULTS_VERSION,
+        'guards': protecting_variables(os.environ),
+    }
+    env.disk.replace(path, pid_file_content(os.getpid(), path, **facts))
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         yield
@@ -87,6 +91,12 @@ def post(layout: Layout, name: str, env: Env) -> Iterator[None]:
 def faults_version(layout: Layout, name: str, env: Env) -> int:
     """The FAULTS_VERSION of the release that runs a supervisor. Raises FileNotFoundError if that has ended."""
     return int(orjson.loads(env.disk.read(layout.pid_file(name))).get('faults', 1))
+
+
+def guards(layout: Layout, env: Env) -> dict[str, str]:
+    """The protecting variables with which the running supervisors were started. Raises OSError."""
+    records = (orjson.loads(env.disk.read(layout.pid_file(name))) for name in _with_pid_files(layout, env))
+    return {name: text for record in records for name, text in record.get('guards', {}).items()}
 
 
 def announce_stop(layout: Layout, env: Env) -> None:

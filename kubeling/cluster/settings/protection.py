@@ -30,6 +30,13 @@ OF_COMPONENTS: Mapping[str, tuple[str, ...]] = {
 """The protecting settings that have no option. kubeling.yaml or a variable gives them to the components."""
 
 
+def protecting_variables(environment: Mapping[str, str]) -> dict[str, str]:
+    """The variables that may give such a setting, by their names in upper case."""
+    keys = {key.replace('-', '_') for section in OF_COMPONENTS.values() for key in section}
+    named = {name.upper(): text for name, text in environment.items() if name.partition('_')[2].lower() in keys}
+    return {name: text for name, text in named.items() if name.startswith('K') and (name + text).isprintable()}
+
+
 def _preferring(safe: Value) -> Stricter:
     return lambda first, second: second if second == safe else first
 

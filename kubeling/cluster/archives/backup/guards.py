@@ -8,7 +8,6 @@ import os
 from collections.abc import Mapping
 
 import orjson
-import psutil
 
 from kcore.env import Env
 from kubeling.cluster.directory import supervisors
@@ -24,16 +23,7 @@ PROGRAMS = 'machine-programs'
 
 def of_cluster(layout: Layout, env: Env) -> Guards:
     """The protecting settings that the components of a data directory run with. Raises ClusterError, OSError."""
-    variables = configfile.variables(layout.data, env)
-    for process in supervisors.of(layout, env).values():
-        try:
-            variables |= {name.upper(): text for name, text in process.environ().items()}
-        except psutil.Error as e:
-            raise ClusterError(f'the settings of the running cluster cannot be read: {e}.') from e
-    return _among(variables)
-
-
-def _among(variables: Mapping[str, str]) -> Guards:
+    variables = configfile.variables(layout.data, env) | supervisors.guards(layout, env)
     found: Guards = {}
     for role in configfile.SECTIONS:
         for key in OF_COMPONENTS[role]:

@@ -1,13 +1,12 @@
 """A restore keeps each setting that protects."""
 
-import subprocess
+import contextlib
 
-import psutil
 import pytest
 
-from kubeling.cluster.archives.backup import guards
 from kubeling.cluster.archives.backup.restore import RestoreOptions, restore
 from kubeling.cluster.archives.backup.save import save
+from kubeling.cluster.directory import supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import founding, settings
 from kubeling.cluster.machines.plan import ServerPlan
@@ -52,11 +51,11 @@ def hardened_backup(layout, env, tmp_path, monkeypatch):
         'node: {pods: 7, machine-programs: refuse}'
     )
     variables = {'KAPI_AUDIT_LOG_PATH': '/audit.log', 'knode_pod_pids_limit': '100', 'KNODE_VOLUME_DIR': '/volumes'}
-    with subprocess.Popen(['/bin/cat'], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=variables) as supervisor:
-        supervisor.stdin.write(b'\n')
-        supervisor.stdin.flush()
-        supervisor.stdout.readline()
-        monkeypatch.setattr(guards.supervisors, 'of', lambda *_: {'supervisor': psutil.Process(supervisor.pid)})
+    with monkeypatch.context() as started, contextlib.ExitStack() as running:
+        for name, text in (variables | {'KSTORE_CORS': '\udcff'}).items():
+            started.setenv(name, text)
+        running.enter_context(supervisors.post(layout, supervisors.SUPERVISOR, env))
+        started.undo()
         save(layout, tmp_path / 'backup', 'secret', env, volumes=False)
     return tmp_path / 'backup'
 
@@ -81,12 +80,8 @@ async def test_the_users_file_is_never_changed_and_must_have_those_settings(hard
     assert file.read_text() == text
 
 
-def test_a_backup_without_the_settings_of_the_components_is_incomplete(layout, env, tmp_path, monkeypatch):
-    with subprocess.Popen(['/bin/true']) as ended:
-        process = psutil.Process(ended.pid)
-    monkeypatch.setattr(guards.supervisors, 'of', lambda *_: {'supervisor': process})
-    [missing] = save(layout, tmp_path / 'first', 'secret', env, volumes=False).missing
-    assert 'are not in the backup: the settings of the running cluster cannot be read' in missing
+def test_a_backup_without_the_settings_of_the_components_is_incomplete(layout, env, tmp_path):
     (layout.data / 'kubeling.yaml').symlink_to('moved')
     [missing] = save(layout, tmp_path / 'second', 'secret', env, volumes=False).missing
+    assert 'are not in the backup' in missing
     assert 'No such file' in missing
