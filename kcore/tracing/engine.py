@@ -77,7 +77,7 @@ class TracingEngine[T: Thread]:
                 tid, status = (in_turn and _next_stopped(in_turn)) or os.waitpid(-1, options)
             except ChildProcessError:
                 self.is_waiting = False
-                if threads:  # a signal handler has added one just now
+                if threads and wait:  # a signal handler has added one just now
                     continue
                 return
             self.is_waiting = False
