@@ -103,13 +103,15 @@ class Plane:
 
 @asynccontextmanager
 async def bare_cluster(seed: int = 1, *, addons: bool = False, kubernetes: str = '') -> AsyncIterator[Cluster]:
-    """An API server alone. An error in a callback fails the block, too."""
+    """An API server alone, with the controllers' default ranges. An error in a callback fails the block, too."""
     errors: list[dict] = []
     loop = asyncio.get_running_loop()
     loop.shuffled.add('')
     loop.set_exception_handler(lambda _, context: errors.append(context))
     settings = {'api': {'addons': addons}, 'manager': {'scheduler': False}}
-    cluster = Cluster(nodes=0, controllers=(), seed=seed, settings=settings, kubernetes=kubernetes)
+    cluster = Cluster(
+        nodes=0, controllers=(), seed=seed, settings=settings, kubernetes=kubernetes, pod_network='loopback'
+    )
     cluster._boots = addons  # tests replace the add-ons, so no template may keep them
     async with cluster:
         yield cluster
