@@ -48,8 +48,10 @@ async def test_a_usual_device_works_as_a_volume_and_a_volume_may_cover_a_file_of
     assert await pods.script('head -c5 /etc/zero | wc -c; cat /proc/uptime', **spec) == ['5', 'covered']
 
 
-async def test_the_machines_proc_may_be_mounted_in_its_place(pods):
-    assert await pods.script(f'test -d /proc/{os.getpid()} && echo seen', **host_paths(proc='/proc')) == ['seen']
+async def test_the_hosts_proc_may_be_mounted_in_its_place_and_is_the_machines_only_with_loopback_addresses(pods):
+    script = f'test -d /proc/self && echo mounted; test -d /proc/{os.getpid()} && echo seen'
+    found = await pods.script(script, **host_paths(proc='/proc'))
+    assert found == (['mounted'] if pods.machine.is_private else ['mounted', 'seen'])
 
 
 async def test_nothing_is_created_in_a_volume_at_dev(pods, tmp_path):
