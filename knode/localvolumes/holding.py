@@ -32,6 +32,7 @@ from knode.localvolumes.store import VolumeStore
 from knode.node.config import NodeConfig
 from knode.runtime.driver import Mount
 from knode.runtime.node_root import NodeRoot
+from knode.runtime.shim.contract import OF_KERNEL
 
 log = structlog.get_logger('knode.storage')
 
@@ -220,7 +221,8 @@ class Holders:
             for m in self._mounts
             if PurePosixPath(m.node).is_relative_to(top)
         ]
-        return [replace(mount, source=str(path), within=str(self._data / folder / ROOT)), *inner]
+        # The sibling's mounts of /dev, /proc and /sys exist only in its own namespace.
+        return [replace(mount, source=str(path), within=str(self._data / folder / ROOT), replaced=OF_KERNEL), *inner]
 
 
 async def _look(folder: str, root: Root, path: PurePosixPath) -> Copy:

@@ -41,7 +41,7 @@ def confine(spec: Spec) -> Spec:
 
     Returns the spec with its mounts as they are to be resolved there.
     """
-    in_node = next((m for m in spec['mounts'] if m.get('within')), None)
+    in_node = next((m for m in spec['mounts'] if m.get('within') and {*OF_KERNEL} - {*m['replaced']}), None)
     if in_node is None or spec['privileged']:
         return spec
     root = in_node['within']

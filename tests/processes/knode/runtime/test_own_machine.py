@@ -11,6 +11,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -18,7 +19,8 @@ from kcore.tracing.syscalls import SYSCALL_NUMBERS
 from knode.node.linux import host, kernel, userns
 from knode.runtime import usage, zygote
 from knode.runtime.driver import Mount
-from knode.runtime.shim import keyrings
+from knode.runtime.shim import host_paths, keyrings, pause
+from knode.runtime.shim.contract import OF_KERNEL
 from tests.lab.waiting import until
 from tests.support import releases
 from tests.support.tracer.running import Fork
@@ -103,6 +105,47 @@ async def test_host_paths_show_neither_processes_nor_keys_nor_terminals(node, *,
     reached = await node.output(script, *mounts, privileged=True)
     assert reached == ['process', 'key', 'terminal', 'writable', 'works']
     assert await node.output(script, *mounts) == ['works']
+
+
+async def test_a_volume_in_a_siblings_root_neither_fails_nor_lifts_the_walls(node, program, tmp_path):
+    (tmp_path / 'sibling/data').mkdir(parents=True)
+    (tmp_path / 'sibling/data/kept').touch()
+    of_sibling = Mount('/data', '/claim', within=str(tmp_path / 'sibling'), replaced=OF_KERNEL)
+    assert await node.output('ls /claim', of_sibling) == ['kept']
+    own = node.host_path('/', '/host'), node.host_path('/mnt', '/new', sub_path='new')
+    script = f'ls /claim; ls -d /new /host/proc/{program.pid}'
+    assert await node.output(script, of_sibling, *own) == ['kept', '/new']
+
+
+async def test_a_host_path_that_has_gone_is_named(node):
+    record = await node.container(await node.pod(), 'true', node.host_path('/gone', '/m'))
+    assert not record.started_ns
+    assert '/m' in record.message
+    assert 'no such file' in record.message
+
+
+def test_a_new_dev_keeps_a_machines_link_to_its_shared_memory(tmp_path):
+    def run():
+        userns.enter(userns.best_user_id_mode())
+        kernel.unshare(kernel.CLONE_NEWNS)
+        kernel.mount('none', '/', flags=kernel.MS_REC | kernel.MS_PRIVATE)
+        kernel.mount('tmpfs', f'{tmp_path}/dev', 'tmpfs')
+        (tmp_path / 'dev/shm').symlink_to('/run/shm')
+        host_paths._replace_dev(str(tmp_path), os.open(tmp_path / 'dev', os.O_PATH), [])
+        return os.readlink(tmp_path / 'dev/shm'), (tmp_path / 'dev/null').is_char_device()
+
+    (tmp_path / 'dev').mkdir()
+    assert Fork(run).result() == ('/run/shm', True)
+
+
+def test_a_first_process_that_cannot_leave_the_machine_ends_and_says_why(monkeypatch):
+    def run():
+        with pytest.raises(OSError, match='no mounts here'):
+            pause.start()
+        return os.waitstatus_to_exitcode(os.wait()[1])
+
+    monkeypatch.setattr(pause, '_leave_machine', Mock(side_effect=OSError(0, 'no mounts here')))
+    assert Fork(run).result() == 1
 
 
 async def test_the_nodes_sys_is_read_only_with_its_control_groups(node):
@@ -275,10 +318,12 @@ async def test_the_daemons_of_a_container_that_shares_processes_count_for_it_and
     stays = await node.container(pod, share_pids=True)
     script = '(setsid sh -c "sleep 1000 & sleep 1000; true" &); exec sleep 1000'
     ends = await node.container(pod, script, share_pids=True)
-    [pause] = set(host.children(pod.pid)) - {stays.pid, ends.pid}
-    await until(lambda: usage.by_container(pod.pid, {ends.id: ends})[ends.id].processes == 4 and host.children(pause))
+    [first_process] = set(host.children(pod.pid)) - {stays.pid, ends.pid}
+    await until(
+        lambda: usage.by_container(pod.pid, {ends.id: ends})[ends.id].processes == 4 and host.children(first_process)
+    )
     os.kill(ends.pid, signal.SIGKILL)
-    await until(lambda: not host.children(pause))
+    await until(lambda: not host.children(first_process))
     assert node.record(pod, stays.id).running
 
 
@@ -286,8 +331,8 @@ async def test_the_daemons_of_a_container_that_shares_processes_count_for_it_and
 async def test_a_shared_namespace_is_made_anew_after_its_end(node, victim):
     pod = await node.pod()
     first = await node.container(pod, share_pids=True)
-    [pause] = set(host.children(pod.pid)) - {first.pid}
-    os.kill(pause if victim == 'pause' else first.pid, signal.SIGKILL)
+    [first_process] = set(host.children(pod.pid)) - {first.pid}
+    os.kill(first_process if victim == 'pause' else first.pid, signal.SIGKILL)
     await until(lambda: node.record(pod, first.id).finished_ns)
     assert await node.output('echo $$; cat /proc/1/comm', pod=pod, share_pids=True) == ['2', 'pause']
 

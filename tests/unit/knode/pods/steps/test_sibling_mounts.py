@@ -42,7 +42,7 @@ def mounts_of(start, env, tmp_path):
 
 async def test_the_path_is_resolved_inside_the_siblings_root_and_has_the_nodes_mounts(mounts_of, tmp_path):
     assert await mounts_of('node-2/root/data') == {
-        '/m': Mount('/data', '/m', within=f'{tmp_path}/node-2/root'),
+        '/m': Mount('/data', '/m', within=f'{tmp_path}/node-2/root', replaced=('/dev', '/proc', '/sys')),
         '/m/seed': Mount('/seed', '/m/seed', read_only=True),
     }
 
