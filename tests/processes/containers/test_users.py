@@ -9,6 +9,7 @@ from tests.support.conformance.pods import first, says
 from tests.support.containers.isolation import built, secured
 from tests.support.containers.servers import patiently, probed
 from tests.support.containers.users import HARDENED, check_file_capabilities
+from tests.support.hush import hushed
 from tests.support.needs import which
 from tests.support.registry.content import Entry
 from tests.support.registry.packages import files
@@ -111,7 +112,7 @@ async def test_a_program_sees_its_ids_with_threads_after_a_passing_switch_and_at
 
 
 async def test_a_container_that_is_not_root_is_refused_what_a_kubelet_refuses_it(pods):
-    await pods.make(SECRETS, 'key', stringData={'key': 'private'})
+    await pods.make(SECRETS, 'key', stringData={'key': hushed('private')})
     await pods.make(PERSISTENTVOLUMECLAIMS, 'data', spec=CLAIM)
     volumes = [
         {'name': 'secret', 'secret': {'secretName': 'key', 'defaultMode': 0o400}},
@@ -128,7 +129,7 @@ async def test_a_container_that_is_not_root_is_refused_what_a_kubelet_refuses_it
     spec = {'volumes': volumes, 'initContainers': [init], 'container': user}
     assert await pods.script(script, **spec) == ['/scratch/given', '', 'eyJ']
     grouped = await pods.script(script, 'q', securityContext={'fsGroup': 2000}, **spec)
-    assert grouped == ['/claim/kept', '/scratch/given', 'private', 'eyJ']
+    assert grouped == ['/claim/kept', '/scratch/given', hushed('private'), 'eyJ']
 
 
 async def test_a_probe_is_checked_like_its_container_and_a_debugger_gets_a_warning_with_one_id(pods):

@@ -19,8 +19,9 @@ import psutil
 import pytest
 import uvloop
 
+from kcore.tracing import notifications
 from kcore.tracing.notifications import Notification
-from kubeling.guard.addresses import calls, door, launcher, relay, targets
+from kubeling.guard.addresses import calls, door, launcher, outside, relay, targets
 from kubeling.guard.addresses.targets import Target
 from kubeling.testing import Cluster, guarding
 from kubeling.testing.network import default_network
@@ -371,3 +372,18 @@ def test_process_pods_have_private_addresses_and_their_commands_the_filter(nodes
     with Cluster(pods='process', nodes=nodes, pod_network=network, settings={'node': OFFLINE_NODE}) as cluster:
         assert cluster.get('service/kubernetes')['spec']['clusterIP'].split('.')[0] == first
         assert is_filtered(output(FILTERS.split())) == (network is None)
+
+
+def test_a_program_that_cannot_start_outside_the_filter_ends_with_an_error(tmp_path):
+    program = {'umask': 0o22, 'group': os.getpgid(0), 'numbers': [], 'argv': [str(tmp_path / 'missing')], 'env': {}}
+    skipped = dict.fromkeys(('closerange', 'fchdir', 'umask', 'setpgid'), mock.DEFAULT)
+    with mock.patch.multiple(os, _exit=sys.exit, **skipped), pytest.raises(SystemExit) as ended:
+        outside._become(program, 0)
+    assert ended.value.code == outside._NOT_STARTED != 0
+
+
+def test_a_filter_that_the_kernel_refuses_is_not_tried_with_fewer_flags():
+    call = mock.Mock(side_effect=OSError(errno.EBUSY, 'busy'))
+    with mock.patch.object(notifications.system, 'call', call), pytest.raises(OSError, match='busy'):
+        notifications.filter_thread(bytes(8))
+    assert call.call_count == 1

@@ -52,6 +52,10 @@ def test_nothing_is_left_to_do_after_a_keeper_that_has_cleaned_up(folder, capsys
     assert capsys.readouterr().err == ''
 
 
+def ready(folder):
+    return {'kubeconfig': str(folder / 'kubeconfig'), 'collection': 'c', 'target': None}
+
+
 def write_kubeconfig(file, server):
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(json.dumps({'clusters': [{'name': 'a', 'cluster': {'server': server}}]}))
@@ -70,7 +74,7 @@ def test_the_command_gets_another_home_if_the_users_has_a_cluster_that_it_may_no
     if has_own:
         write_kubeconfig(home / '.kube/config', 'https://127.0.0.1:2')
     ours, keepers = socket.socketpair()
-    keepers.sendall(f'ready {json.dumps({"kubeconfig": str(folder / "kubeconfig"), "collection": "c"})}\n'.encode())
+    keepers.sendall(f'ready {json.dumps(ready(folder))}\n'.encode())
     monkeypatch.setattr(socket, 'socketpair', lambda: (ours, keepers))
     with throwaway.Throwaway(simulated=True, given=override(), logs=None) as cluster:
         variables = cluster.wait_until_ready()
@@ -85,7 +89,7 @@ def test_a_command_line_that_selects_the_users_cluster_is_refused_unless_it_is_a
     write_kubeconfig(own, 'https://127.0.0.1:2')
     write_kubeconfig(folder / 'kubeconfig', 'https://127.0.0.1:1')
     ours, keepers = socket.socketpair()
-    keepers.sendall(f'ready {json.dumps({"kubeconfig": str(folder / "kubeconfig"), "collection": "c"})}\n'.encode())
+    keepers.sendall(f'ready {json.dumps(ready(folder))}\n'.encode())
     monkeypatch.setattr(socket, 'socketpair', lambda: (ours, keepers))
     argv = ['kubectl', '--kubeconfig', str(own)]
     with throwaway.Throwaway(simulated=True, given=override(), logs=None) as cluster:

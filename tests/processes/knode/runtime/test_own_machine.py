@@ -120,8 +120,7 @@ async def test_a_volume_in_a_siblings_root_neither_fails_nor_lifts_the_walls(nod
 async def test_a_host_path_that_has_gone_is_named(node):
     record = await node.container(await node.pod(), 'true', node.host_path('/gone', '/m'))
     assert not record.started_ns
-    assert '/m' in record.message
-    assert 'no such file' in record.message
+    assert record.message.endswith('/gone: no such file or directory')
 
 
 def test_a_new_dev_keeps_a_machines_link_to_its_shared_memory(tmp_path):

@@ -114,3 +114,12 @@ def test_a_command_that_cannot_be_prepared_for_lack_of_space_keeps_the_class_of_
     monkeypatch.setattr(commands, 'run_traced', run_traced)
     with pytest.raises(DiskFull):
         TracingRunner(Env.real().disk, 'this is a test').run({}, tmp_path, network='none')
+
+
+def test_a_traced_build_warns_that_it_is_not_isolated(monkeypatch):
+    monkeypatch.setattr(commands, 'tracing_refusal', lambda: '')
+    warnings = []
+    TracingRunner(Env.real().disk, 'mounts are refused').prepare(warnings.append)
+    assert warnings == [
+        'RUN is traced and not isolated, because mounts are refused. Its commands can escape if they try.'
+    ]

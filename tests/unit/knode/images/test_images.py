@@ -250,12 +250,14 @@ def test_a_request_removes_only_an_image_that_is_known_to_be_unused(tmp_path, in
 def test_a_node_that_refuses_programs_of_the_machine_builds_no_environment_on_request(tmp_path):
     g = Garbage(tmp_path, 'a')
     g.store.registry = Mock(**{'place.hosted': None})
-    g.store.pull = Mock()
+    g.store.pull = Mock(side_effect=ImageError('no such name'))
     [route] = [route for route in ImageHandlers(g.store, set, 'ask the owner').routes() if route.path == '/images/pull']
 
     async def script():
         response = await route.handler(make_mocked_request('POST', '/images/pull?image=venv:/r.txt'))
         assert (response.status, response.text) == (400, 'image "venv:/r.txt" is refused: ask the owner')
+        g.store.pull.assert_not_called()
+        response = await route.handler(make_mocked_request('POST', '/images/pull?image=Bad'))
+        assert (response.status, response.text) == (400, 'no such name')
 
     g.world.run(script())
-    g.store.pull.assert_not_called()

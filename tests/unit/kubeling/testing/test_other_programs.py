@@ -191,3 +191,19 @@ def test_all_connections_are_refused_and_the_first_twenty_are_reported(table, mo
     with pytest.raises(UsageError) as raised:
         other_programs.raise_refusals(None)
     assert re.findall(r'a connection to (.*)', str(raised.value)) == [f'127.64.0.{n}:80{suffix}' for n in range(20)]
+
+
+@pytest.mark.parametrize(
+    ('servers', 'is_other'), [({ANY: None}, True), ({ANY: ENDED}, True), ({ANY: STRANGER, POD: None}, False)]
+)
+def test_a_server_without_a_known_process_is_another_unless_one_has_the_exact_address(monkeypatch, servers, is_other):
+    rows = [SimpleNamespace(laddr=Address(ip, 5432), raddr=(), pid=pid) for ip, pid in servers.items()]
+    monkeypatch.setattr(programs, 'bind_error', lambda *_: errno.EADDRINUSE)
+    monkeypatch.setattr(psutil, 'net_connections', lambda _: rows)
+    monkeypatch.setattr(psutil, 'Process', Process)
+    assert programs.leads_to_other(socket.SOCK_STREAM, POD, 5432) is is_other
+
+
+def test_the_refusal_at_a_simulated_pod_names_the_remedy():
+    with pytest.raises(ConnectionRefusedError, match=r"238\.64\.0\.9:80 .* pods='process' runs them"):
+        other_programs._check(socket.SOCK_STREAM, '238.64.0.9', 80)
