@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import sys
 
 import pytest
 
@@ -14,7 +15,8 @@ export PATH=/usr/bin:/usr/sbin
 mount -t proc proc /proc
 for part in tree v2; do busybox insmod /usr/lib/uml/modules/*/kernel/fs/quota/quota_$part.ko; done
 cd '{ROOT}'
-for disk in a b; do mount -o prjquota /dev/ubd$disk /mnt && python3 -B -m tests.support.storage.quota_check /mnt; done
+check() {{ '{sys.executable}' -B -m tests.support.storage.quota_check "$1"; }}
+for disk in a b; do mount -o prjquota /dev/ubd$disk /mnt && check /mnt; done
 busybox poweroff -f
 """
 
