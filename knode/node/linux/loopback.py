@@ -169,9 +169,12 @@ class AddressMarks:
 
 
 def is_marked(name: str) -> bool:
-    """Whether any process holds the mark. Raises OSError."""
+    """Whether any process holds the mark. Raises OSError.
+
+    A tracer is in its pod's Landlock domain, where the kernel answers EPERM for a mark that another process holds.
+    """
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sock:
-        return sock.connect_ex(_MARKS + name) == 0
+        return sock.connect_ex(_MARKS + name) in {0, errno.EPERM}
 
 
 def moved_mark(kind: int, address: str, port: int) -> str:
