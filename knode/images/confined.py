@@ -4,7 +4,6 @@ It runs as an image does, in a root of its own. Its one layer is nearly empty, a
 libraries are mounted into it read-only.
 """
 
-import ctypes.util
 import functools
 import os
 import re
@@ -40,6 +39,8 @@ _USERS = {'catalogue://pause': '65535', 'catalogue://nginx-unprivileged': '101'}
 
 def visible_machine_paths() -> list[str]:
     """The paths of the machine that a confined stand-in sees."""
+    import ctypes.util  # noqa: PLC0415 — it is slow to import, and simulated nodes do not need it
+
     libraries = (
         f'{prefix}/{name}' for prefix in {sys.base_prefix, Path(PYTHON).parents[1]} for name in ('lib', 'lib64')
     )
