@@ -205,5 +205,5 @@ def test_a_server_without_a_known_process_is_another_unless_one_has_the_exact_ad
 
 
 def test_the_refusal_at_a_simulated_pod_names_the_remedy():
-    with pytest.raises(ConnectionRefusedError, match=r"238\.64\.0\.9:80 .* whose pods are simulated, .* runs them"):
+    with pytest.raises(ConnectionRefusedError, match=r'238\.64\.0\.9:80 .* whose pods are simulated, .* runs them'):
         other_programs._check(socket.SOCK_STREAM, '238.64.0.9', 80)
