@@ -20,7 +20,7 @@ NODES_MAX = 20_000
 NOWHERE = '238.'
 """The start of the addresses of a test cluster with simulated pods, in place of `127.`.
 
-They are multicast addresses of a block that is assigned to nobody (RFC 5771). TCP refuses to connect to one, and a
+They are multicast addresses of a block that IANA keeps reserved (RFC 5771). TCP refuses to connect to one, and a
 datagram reaches only a socket that has joined its group. Kubernetes accepts them for pods, Services and endpoints.
 """
 

@@ -2,8 +2,8 @@
 
 They lie in the machine's namespace, so the kernel keeps them after the pod. The tracer removes them at its end. It also
 records them in a file, by which the shim or the agent removes them if the tracer has been killed.
-Pods that share the objects of their node record them in its directory. Whoever finds that no tracer uses it any more
-removes them.
+Pods that share the objects of their node record them in its directory. They are removed once no tracer uses that
+directory any more.
 Source: sysvipc(7), mq_overview(7).
 """
 

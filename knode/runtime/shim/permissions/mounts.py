@@ -38,7 +38,7 @@ class Mounts:
         self._trees: dict[int, Tree] = {}
 
     def tree_of(self, mount: int, host: bytes) -> Tree:
-        """A `view.TreeOf`. A mount that the container's spec does not name is told by its type. Raises OSError."""
+        """A `view.TreeOf`. If the container's spec lacks the mount, its file system type decides. Raises OSError."""
         tree = self._trees.get(mount)
         if tree is None:
             tree = self._trees[mount] = self._by_type(host)
