@@ -16,7 +16,17 @@ from tests.support.registry.fixture import registry
 __all__ = ['aiohttp_way', 'registry']
 pytest_plugins = [
     f'tests.support.{name}'
-    for name in ('garbage', 'isolation', 'logs', 'loops', 'tiers', 'repetitions', 'scheduling', 'skipping')
+    for name in (
+        'garbage',
+        'isolation',
+        'logs',
+        'thread_logs',
+        'loops',
+        'tiers',
+        'repetitions',
+        'scheduling',
+        'skipping',
+    )
 ]
 
 settings.register_profile(
