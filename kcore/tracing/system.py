@@ -2,9 +2,11 @@
 
 import contextlib
 import ctypes
+import errno
 import functools
 import os
 import struct
+import sys
 
 from kcore.tracing.syscalls import SYSCALL_NUMBERS
 
@@ -77,21 +79,19 @@ def trace(request: int, tid: int, address: int = 0, data: int | bytearray = 0) -
 
 
 def read_memory(tid: int, address: int, size: int) -> bytes:
-    """Read the memory of another process. Raises OSError."""
-    found = bytearray(size)
-    _transfer('process_vm_readv', tid, address, found)
-    return bytes(found)
+    """Read the memory of another process, through /proc: Docker 20.10 denies process_vm_readv. Raises OSError."""
+    if address + size > sys.maxsize:
+        raise failure(errno.EFAULT)
+    with open(f'/proc/{tid}/mem', 'rb', buffering=0) as memory:
+        return os.pread(memory.fileno(), size, address).ljust(size, b'\0')
 
 
 def write_memory(tid: int, address: int, data: bytes) -> None:
     """Write to the memory of another process. Raises OSError."""
-    _transfer('process_vm_writev', tid, address, bytearray(data))
-
-
-def _transfer(name: str, tid: int, address: int, data: bytearray) -> None:
-    ours = struct.pack('QQ', ctypes.addressof(_buffer(data)), len(data))  # struct iovec
+    copy = bytearray(data)
+    ours = struct.pack('QQ', ctypes.addressof(_buffer(copy)), len(data))  # struct iovec
     theirs = struct.pack('QQ', address, len(data))
-    call(name, tid, ours, 1, theirs, 1, 0)
+    call('process_vm_writev', tid, ours, 1, theirs, 1, 0)
 
 
 def _buffer(data: bytearray) -> ctypes.Array[ctypes.c_char]:

@@ -27,7 +27,7 @@ from kubeling.testing import Cluster, guarding
 from kubeling.testing.network import default_network
 from tests.lab.localcluster import OFFLINE, OFFLINE_NODE
 from tests.support.containers.fixtures import ORDINARY
-from tests.support.containers.refusals import WITHOUT_NAMESPACES, WITHOUT_PTRACE
+from tests.support.containers.refusals import AS_OLD_DOCKER, WITHOUT_NAMESPACES, WITHOUT_PTRACE
 from tests.support.paths import ROOT
 from tests.support.testing.agent import CLOSED_PORT, agent
 
@@ -349,6 +349,30 @@ def test_real_pods_get_private_addresses_unless_the_machine_has_no_sandbox():
     ask = [sys.executable, '-m', 'kubeling.cluster.settings.trial']
     assert output([*WITHOUT_NAMESPACES, *WITHOUT_PTRACE, *ask]) != ''
     assert default_network() == 'private'
+
+
+def test_the_filter_holds_under_the_seccomp_profile_of_an_old_docker(port):
+    source = f"""
+        import subprocess, sys
+        from kubeling.guard.addresses.targets import Target
+        from kubeling.testing import guarding
+        with guarding.guarded(target=Target(('{RANGE}',))):
+            subprocess.run(sys.argv[1:])
+    """
+    test = [*AS_OLD_DOCKER, sys.executable, '-c', textwrap.dedent(source)]
+    ask = python(f'import socket; socket.setdefaulttimeout(20){ASK}', POD, port)
+    assert output([*test, *ask]) == 'Connection refused'
+
+
+@pytest.mark.parametrize('pointer', [1, 1 << 62, 1 << 63])
+def test_a_bad_pointer_gets_the_kernels_error_and_the_filter_goes_on(guard, port, pointer):
+    source = f"""
+import ctypes, errno, socket
+sock = socket.socket()
+ctypes.CDLL(None, use_errno=True).connect(sock.fileno(), ctypes.c_void_p({pointer}), 16)
+print(errno.errorcode[ctypes.get_errno()])
+{ASK}"""
+    assert output(python(source, POD, port)) == f'EFAULT\n{POD}:{port} got hello'
 
 
 def test_a_test_run_under_the_filter_adds_its_clusters_and_has_virtual_time(guard, port):

@@ -14,6 +14,8 @@ AS_UBUNTU = (*_DENY, 'EACCES', 'mount,fsopen,open_tree')
 AS_GVISOR = (*_DENY, 'ENOSYS', 'mount_setattr,openat2')
 AS_PODMAN = (*_DENY, 'EPERM', 'sethostname')
 """Podman's default seccomp profile allows namespaces and mounts, but no host name."""
+AS_OLD_DOCKER = (*_DENY, 'EPERM', 'process_vm_readv,process_vm_writev,pidfd_getfd')
+"""The default seccomp profile of Docker 20.10 allows ptrace, but no other call that reaches into a process."""
 WITH_MASKED_PROC = ('unshare', '--mount', 'sh', '-c', 'mount --bind /dev/null /proc/uptime && exec "$@"', '-')
 """An engine covers files of /proc, and a user namespace then gets no new /proc. The prefix needs root."""
 WITHOUT_PTRACE = (*_DENY, 'EPERM', 'ptrace')
