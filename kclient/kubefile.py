@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 
 from kclient.errors import ConfigError
 from kcore import goyaml, yamltree
+from kcore.covers import covered
 from kcore.env import Env
 
 SECTIONS = {'contexts': 'context', 'clusters': 'cluster', 'users': 'user'}
@@ -41,7 +42,7 @@ class KubeFiles:
     def __init__(self, paths: Sequence[Path], env: Env, *, missing_ok: bool = False) -> None:
         """Read the files. Missing ones are skipped, but one must exist unless `missing_ok`. Raises ConfigError."""
         self._env = env
-        self.paths = tuple(paths)
+        self.paths = tuple(map(covered, paths))
         self.contents: dict[Path, bytes] = {}
         """The content of each file that was read, to detect later changes."""
         self.current_context = ''

@@ -14,7 +14,7 @@ import socket
 import sys
 import tempfile
 import traceback
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import asdict, dataclass, field
 from functools import partial
@@ -32,11 +32,10 @@ from kcore.tasks import causes
 from knode.images.door.directories import remove_tree, temporary_directory
 from knode.node.errors import os_text
 from kubeling.cluster import release
-from kubeling.cluster.access import environment
+from kubeling.cluster.access import covered, environment, foreground
 from kubeling.cluster.access.addresses import target_of
-from kubeling.cluster.access.foreground import FORWARDED_SIGNALS
 from kubeling.cluster.directory import lock, supervisors
-from kubeling.cluster.directory.processes import wait_for_exit
+from kubeling.cluster.directory.processes import stop_trees
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle import launch, preparation
 from kubeling.cluster.reports import status
@@ -51,14 +50,14 @@ from kubeling.guard import children
 from kubeling.guard.addresses import launcher
 from kubeling.guard.addresses.targets import Target
 from kubeling.guard.discovery import find_own_cluster, servers_in, without_servers
+from kubeling.guard.home import links
 from kubeling.guard.own import ALLOW_VARIABLE
 from kubeling.guard.variables import with_guard
 
 MARK = 'KUBELING_RUN_DIR'
 """The environment variable that identifies the command's processes, also those whose parent has exited."""
-GRACE_S = 5.0
 _HOME = 'home'
-"""The command's home folder, if the user's has a kubeconfig."""
+"""The command's home folder, if the user's has a kubeconfig that no filter can cover."""
 _REMEDY = f'Let it load the kubeconfig of KUBECONFIG, or set {ALLOW_VARIABLE}=1. See `kctl help own-cluster`.'
 _Started = tuple[Path, Target | None]
 """A cluster's kubeconfig and its private addresses."""
@@ -120,9 +119,16 @@ class Throwaway:
         variables = environment.child_environment(Path(ready['kubeconfig'])) | own
         found = without_servers(find_own_cluster(os.environ), servers_in(ready['kubeconfig']))
         self._own = found._replace(report=str(self._folder / 'refused'))
-        if not found.servers or variables.get(ALLOW_VARIABLE):
-            return variables
-        return children.with_other_home(with_guard(variables, self._own), self._own, self._folder / _HOME)
+        return variables if not found.servers or variables.get(ALLOW_VARIABLE) else with_guard(variables, self._own)
+
+    def run(self, argv: Sequence[str], variables: Mapping[str, str]) -> int:
+        """Run the command, for which `~/.kube/config` is this cluster's. Returns its exit code. Raises OSError."""
+        is_allowed = variables.get(ALLOW_VARIABLE)
+        cover = None if is_allowed else children.cover_for(variables, self._own.files, self._folder / 'covers')
+        with covered.command(argv, cover, self._folder / _HOME) as line:
+            for descriptor in line.descriptors:
+                os.set_inheritable(descriptor, True)
+            return foreground.run(line.argv, variables, self._adopt)
 
     def check_command(self, argv: Sequence[str], variables: Mapping[str, str]) -> None:
         """Raise ClusterError if the command line selects the user's own cluster."""
@@ -136,7 +142,7 @@ class Throwaway:
         lines = ('the command tried to reach your own cluster. Kubeling refused', *(f'  {one}' for one in attempts))
         return '\n'.join((*lines, _REMEDY)) if attempts else ''
 
-    def adopt(self, pid: int) -> None:
+    def _adopt(self, pid: int) -> None:
         """Have the process `pid` ended with the cluster, even if it clears its environment."""
         with suppress(ConnectionError):
             self._socket.sendall(b'%d\n' % pid)
@@ -157,7 +163,7 @@ class Throwaway:
     def _keep(self, peer: socket.socket) -> NoReturn:
         try:
             os.setsid()
-            for number in FORWARDED_SIGNALS:  # a CI runner signals all processes; the command ends first
+            for number in foreground.FORWARDED_SIGNALS:  # a CI runner signals all processes; the command ends first
                 signal.signal(number, lambda *_: None)
             try:
                 with suppress(ConnectionError):
@@ -218,8 +224,8 @@ class Throwaway:
             yield started
 
     def _end_command(self) -> None:
-        left = _stop([*self._command, *self._marked()], signal.SIGTERM)
-        _stop([*left, *self._marked()], signal.SIGKILL)
+        left = stop_trees([*self._command, *self._marked()], signal.SIGTERM)
+        stop_trees([*left, *self._marked()], signal.SIGKILL)
 
     def _marked(self) -> Iterator[psutil.Process]:
         began = psutil.Process().create_time()
@@ -233,10 +239,10 @@ class Throwaway:
         """Delete the cluster. Its data are not needed again, so neither components nor pods get a grace period."""
         try:
             if not self.simulated:
-                _stop(supervisors.of(Layout(self._folder), self._env).values(), signal.SIGKILL)
+                stop_trees(supervisors.of(Layout(self._folder), self._env).values(), signal.SIGKILL)
                 for node in self._folder.glob('node-*/'):
                     kill_pods(node, self._env)
-            children.keep_new_entries(self._folder / _HOME, Path.home())
+            links.keep_new_entries(self._folder / _HOME, Path.home())
             if self.logs and presence.exists(self._folder / 'logs'):
                 for log in (self._folder / 'logs').iterdir():
                     shutil.copy(log, self.logs)
@@ -300,16 +306,3 @@ def _simulated(
         except UsageError as e:
             raise ClusterError(str(e)) from e
         yield running.kubeconfig, made._world.site.target
-
-
-def _stop(roots: Iterable[psutil.Process], number: signal.Signals) -> list[psutil.Process]:
-    """Signal the processes and their descendants. Returns those that still run after the grace period."""
-    found: dict[psutil.Process, None] = {}
-    for root in roots:
-        with suppress(psutil.Error):
-            if root not in found:
-                found |= dict.fromkeys([root, *root.children(recursive=True)])
-    for process in found:
-        with suppress(psutil.Error):
-            process.send_signal(number)
-    return wait_for_exit(found, GRACE_S)

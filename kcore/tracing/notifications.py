@@ -58,9 +58,9 @@ class Notification:
     def leave_to_kernel(self) -> None:
         fcntl.ioctl(self._listener, _SEND, _RESPONSE.pack(self._id, 0, 0, _CONTINUE))
 
-    def give(self, fd: int) -> int:
+    def give(self, fd: int, flags: int = os.O_CLOEXEC) -> int:
         """Give the caller a copy of a descriptor, and return its number there."""
-        request = bytearray(_DESCRIPTOR.pack(self._id, 0, fd, 0, os.O_CLOEXEC))
+        request = bytearray(_DESCRIPTOR.pack(self._id, 0, fd, 0, flags))
         return int(fcntl.ioctl(self._listener, _ADD_DESCRIPTOR, request))
 
     def take(self, number: int) -> int:

@@ -100,10 +100,10 @@ def untraced_at(whole: bytes, *addresses: int) -> bytes:
     return b''.join((*jumping, end, trace))
 
 
-def answer_if_any(call: Call, place: int, flags: int, action: int) -> bytes:
-    """Like `filter_rule`, if the argument at this place has one of these flags. Otherwise the call is allowed."""
+def answer_if_any(call: Call, place: int, flags: int, action: int, otherwise: int = ALLOW) -> bytes:
+    """Like `filter_rule`, if the argument at this place has one of these flags. otherwise: the action if not."""
     rule = _op(_LOAD, 0, 0, _FIRST_ARGUMENT + 8 * place) + _op(_ANY_BIT, 0, 1, flags)
-    rule += _op(_RETURN, 0, 0, action) + _op(_RETURN, 0, 0, ALLOW)
+    rule += _op(_RETURN, 0, 0, action) + _op(_RETURN, 0, 0, otherwise)
     return _for_call(call, rule)
 
 

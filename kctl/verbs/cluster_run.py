@@ -84,7 +84,7 @@ def run(
             environment = cluster.wait_until_ready()
             try:
                 cluster.check_command(command, environment)
-                code = foreground.run(command, environment, cluster.adopt)
+                code = cluster.run(command, environment)
             except OSError as e:
                 fail(NOT_EXECUTABLE, f'cannot run {command[0]}: {e.strerror}.')
             refusals = cluster.refusals()

@@ -2,6 +2,7 @@
 
 `discovery` finds that cluster's servers, and `own` describes them. `connections` refuses them in one Python process.
 `children` passes the guard on to other processes, in which `startup` and `child` install it.
+`home` hides the user's kubeconfig from a command in any language.
 `kubeling.testing.guarding` decides when it applies to the test's process.
 `addresses` guards the other direction: what answers at the addresses of the test's cluster.
 

@@ -1,43 +1,34 @@
-"""Gives child processes a home folder and a default kubeconfig that are harmless, and reads their refusals."""
+"""Gives child processes a default kubeconfig that is harmless, and reads their refusals."""
 
 import json
 import os
-import shutil
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from kubeling.guard.own import OwnCluster, default_kubeconfig
+from kubeling.guard.discovery import servers_in
+from kubeling.guard.home.cover import Cover, default_kubeconfigs, home_of, new_cover
+from kubeling.guard.own import content_of, kubeconfig_files
 
 _REPORT_AND_FAIL = 'echo "$1" >> "$2"; echo "Kubeling refused $1" >&2; exit 1'
 
 
-def with_other_home(environment: Mapping[str, str], own: OwnCluster, home: Path) -> dict[str, str]:
-    """An environment in which `~/.kube/config` is the file that KUBECONFIG names, for programs in any language.
+def cover_for(environment: Mapping[str, str], own: Collection[str], folder: Path) -> Cover | None:
+    """Cover the user's kubeconfigs in the home folder with the file that KUBECONFIG names. Raises OSError.
 
-    home:  a folder that gets a link to each other entry of the home folder. It may exist from an earlier call.
+    None if no `~/.kube/config` has a server that the command must not reach.
+
+    own:     the real paths of the user's kubeconfigs.
+    folder:  gets the covers.
     """
-    real = Path(environment.get('HOME') or Path.home())
-    if default_kubeconfig(environment) not in own.files or 'KUBECONFIG' not in environment:
-        return dict(environment)
-    (home / '.kube').mkdir(parents=True, exist_ok=True)
-    for entry in (*real.iterdir(), *(real / '.kube').iterdir()):
-        link = home / entry.relative_to(real)
-        if not os.path.lexists(link):
-            link.symlink_to(environment['KUBECONFIG'] if os.path.realpath(entry) in own.files else entry.absolute())
-    return {**environment, 'HOME': str(home)}
-
-
-def keep_new_entries(home: Path, real: Path) -> None:
-    """Copy to the real home folder what a command has put into that of `with_other_home`. Raises OSError."""
-    for entry in (*home.iterdir(), *home.glob('.kube/*')) if home.exists() else ():
-        name = entry.relative_to(home)
-        target = real / name
-        if str(name) in {'.kube', '.kube/config'} or (entry.is_symlink() and os.path.lexists(target)):
-            continue
-        if entry.is_dir() and not entry.is_symlink():
-            shutil.copytree(entry, target, symlinks=True, dirs_exist_ok=True)
-        elif entry.is_file() or (entry.is_symlink() and entry.readlink() != target):
-            shutil.copy2(entry, target, follow_symlinks=False)
+    of_test = kubeconfig_files(environment)[0]
+    allowed = set(servers_in(of_test))
+    defaults = [file for file in default_kubeconfigs(environment) if set(servers_in(str(file))) - allowed]
+    if not defaults:
+        return None
+    home = home_of(environment)
+    entries = (*home.glob('.kube/*'), *home.glob('*'))
+    others = [entry for entry in entries if os.path.realpath(entry) in own]
+    return new_cover([*defaults, *others], content_of(of_test), folder)
 
 
 def write_dead_end(path: Path, report: str) -> None:

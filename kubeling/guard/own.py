@@ -7,7 +7,7 @@ import ipaddress
 import json
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
@@ -138,6 +138,10 @@ class OwnCluster(NamedTuple):
         servers = {Endpoint(host, port): source for host, port, source in given['servers']}
         proxies = frozenset(Endpoint(*proxy) for proxy in given['proxies'])
         return cls(servers, frozenset(given['files']), given['report'], proxies)
+
+    def without(self, files: Iterable[str]) -> OwnCluster:
+        """The cluster for a process in which these files are covered."""
+        return self._replace(files=self.files.difference(files))
 
     def report_refusal(self, attempt: str) -> None:
         """Tell the test's process what this one was refused."""

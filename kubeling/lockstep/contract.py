@@ -62,6 +62,8 @@ class MonitorPlan(NamedTuple):
     """The servers of the user's own cluster, which the command must not reach."""
     door: int = 0
     """The descriptor of a door to the guard of private addresses; 0 if no cluster has any."""
+    covers: dict[str, str] | None = None
+    """The file that the command gets in place of each of the user's kubeconfigs."""
 
 
 class SharedMemory:

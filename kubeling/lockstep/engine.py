@@ -11,6 +11,7 @@ from kcore.tracing.syscalls import SYSCALL_NUMBERS
 from kcore.tracing.system import has_handler, status_field
 from kcore.tracing.thread import Memory
 from knode.node.linux import host
+from kubeling.guard.home.cover import Cover
 from kubeling.lockstep import programs
 from kubeling.lockstep.contract import MonitorPlan, Report, SharedMemory
 from kubeling.lockstep.files import Files
@@ -33,8 +34,7 @@ class CommandEngine(TracingEngine[CommandThread]):
         network = Network(plan, report)
         self._calls = dict(network.calls)
         self._rules = network.rules()
-        if plan.paths:
-            self._calls |= Files(plan.paths).calls
+        self._calls |= Files(plan.paths, Cover(plan.covers or {})).calls
         if plan.virtual:
             self._calls |= self.waits.calls
             self._rules += self.waits.rules()

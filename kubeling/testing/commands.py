@@ -1,18 +1,23 @@
 """Runs programs beside a test cluster, in real time. They end with the test's process, however that ends."""
 
 import asyncio
+import errno
 import os
 import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
+import tempfile
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
 from kcore.children import communicate
+from kubeling.cluster.access import covered
 from kubeling.cluster.access.environment import child_environment
+from kubeling.guard.home import links
+from kubeling.guard.home.cover import home_of
 from kubeling.testing import guarding
 from kubeling.testing.errors import CommandFailed, failure_of_command
 from kubeling.testing.processes.process import STOP_S
@@ -28,43 +33,71 @@ def command_line(words: Sequence[str | os.PathLike[str]], env: Mapping[str, str]
     return [program, *arguments]
 
 
+def _environment(kubeconfig: Path, more: Mapping[str, str] | None = None) -> dict[str, str]:
+    return guarding.command_environment({**child_environment(kubeconfig), **(more or {})})
+
+
 @asynccontextmanager
-async def _started(
-    argv: Sequence[str], kubeconfig: Path, env: Mapping[str, str] | None = None, **options: Any
-) -> AsyncIterator[asyncio.subprocess.Process]:
+async def _started(argv: Sequence[str], **options: Any) -> AsyncIterator[asyncio.subprocess.Process]:
     """Start a program. If this process dies during the block, a shell sees its input end, and kills the program."""
-    environment = guarding.command_environment({**child_environment(kubeconfig), **(env or {})}, kubeconfig)
     killer = subprocess.Popen(  # noqa: ASYNC220, S603 — it starts at once, and virtual time must not wait for it
         ['/bin/sh', '-c', _KILL_AT_END_OF_INPUT], stdin=subprocess.PIPE, bufsize=0, start_new_session=True
     )
     with killer:
         assert killer.stdin is not None
         try:
-            child = await asyncio.create_subprocess_exec(*argv, env=environment, **options)
+            child = await asyncio.create_subprocess_exec(*argv, **options)
             killer.stdin.write(b'%d\n' % (-child.pid if options.get('start_new_session') else child.pid))
             yield child
         finally:
             killer.kill()
 
 
-async def run_program(argv: Sequence[str], kubeconfig: Path, **options: Any) -> None:
-    """Run a program until it ends, or until this is cancelled. options: those of `subprocess.Popen`."""
-    async with _started(argv, kubeconfig, start_new_session=True, **options) as child:
+@contextmanager
+def _covered(
+    argv: Sequence[str], environment: Mapping[str, str], cwd: str | None, beside: Path
+) -> Iterator[covered.Line]:
+    """The line that runs a program for which `~/.kube/config` is the test's. beside: gets a temporary folder."""
+    with tempfile.TemporaryDirectory(dir=beside, prefix='command-', ignore_cleanup_errors=True) as folder:
+        cover = guarding.command_cover(environment, Path(folder))
+        if cover:  # the program's parent could only exit with a code
+            guarding.check_command(list(argv), environment, cwd)
+            folders = [''] if os.sep in argv[0] else os.get_exec_path(environment)
+            if not any(Path(cwd or '', one, argv[0]).exists() for one in folders):
+                raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), argv[0])
+        home = Path(folder, 'home')
         try:
-            code = await child.wait()
-            if code:
-                raise CommandFailed(f'{" ".join(argv)} exited with code {code}')
+            with covered.command(argv, cover, home, signals_group=True) as line:
+                yield line
         finally:
-            for number in (signal.SIGTERM, signal.SIGKILL):  # to the group, because `go run` starts a child
-                with suppress(ProcessLookupError, TimeoutError):
-                    os.killpg(child.pid, number)
-                    await asyncio.wait_for(child.wait(), STOP_S)
+            links.keep_new_entries(home, home_of(environment))
+
+
+async def run_program(
+    argv: Sequence[str], kubeconfig: Path, env: Mapping[str, str] | None = None, **options: Any
+) -> None:
+    """Run a program until it ends, or until this is cancelled. options: those of `subprocess.Popen`."""
+    environment = _environment(kubeconfig, env)
+    with _covered(argv, environment, options.get('cwd'), kubeconfig.parent) as line:
+        options['pass_fds'] = (*options.get('pass_fds', ()), *line.descriptors)
+        terminate = os.killpg if line.argv == list(argv) else os.kill  # the program's parent signals the group
+        async with _started(line.argv, env=environment, start_new_session=True, **options) as child:
+            try:
+                code = await child.wait()
+                if code:
+                    raise CommandFailed(f'{" ".join(argv)} exited with code {code}')
+            finally:
+                # The whole group gets both signals, because `go run` starts a child.
+                for send, number in ((terminate, signal.SIGTERM), (os.killpg, signal.SIGKILL)):
+                    with suppress(ProcessLookupError, TimeoutError):
+                        send(child.pid, number)
+                        await asyncio.wait_for(child.wait(), STOP_S)
 
 
 async def output_of(argv: Sequence[str], kubeconfig: Path, stdin: str) -> str:
-    """Run a command and return its output. Raises CommandFailed."""
+    """Run a command that heeds KUBECONFIG, and return its output. Raises CommandFailed."""
     pipe = asyncio.subprocess.PIPE
-    async with _started(argv, kubeconfig, stdin=pipe, stdout=pipe, stderr=pipe) as child:
+    async with _started(argv, env=_environment(kubeconfig), stdin=pipe, stdout=pipe, stderr=pipe) as child:
         try:
             out, err = await communicate(child, stdin.encode())
         finally:

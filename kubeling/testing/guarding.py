@@ -20,10 +20,11 @@ from weakref import WeakKeyDictionary
 from kubeling.cluster.access.environment import child_environment, set_variables
 from kubeling.folders import test_folder
 from kubeling.guard import children, variables
-from kubeling.guard.addresses import launcher
+from kubeling.guard.addresses import launcher, threads
 from kubeling.guard.addresses.targets import Target
 from kubeling.guard.connections import Guard, wrap
 from kubeling.guard.discovery import find_own_cluster, merged, servers_in, without_servers
+from kubeling.guard.home.cover import Cover
 from kubeling.guard.hooks import GuardHooks
 from kubeling.guard.own import ALLOW_VARIABLE, Endpoint, OwnCluster
 from kubeling.testing import cuts, other_programs, sockets
@@ -201,7 +202,7 @@ def _cut_open_connections() -> None:
 
 def _start_thread(start: Callable[[threading.Thread], None], thread: threading.Thread) -> None:
     guard = _current()
-    if guard:
+    if guard and thread.name != threads.NAME:  # those serve later tests too
         _state.of_threads[thread] = guard
         vars(thread)['run'] = partial(_run_thread, thread, guard, thread.run)
     start(thread)
@@ -232,17 +233,18 @@ def _start_worker(from_server: Callable[[object], object], worker: object) -> ob
     return Popen(worker) if own_cluster() else from_server(worker)  # type: ignore[arg-type]
 
 
-def command_environment(
-    environment: Mapping[str, str], kubeconfig: Path, *, keeps_home: bool = False
-) -> dict[str, str]:
-    """The environment for a command that a test cluster starts. Its `~/.kube/config` is then the test's kubeconfig."""
+def command_environment(environment: Mapping[str, str]) -> dict[str, str]:
+    """The environment for a command that a test cluster starts."""
     own = own_cluster()
-    if own is None or environment.get(ALLOW_VARIABLE):
-        return dict(environment)
-    safe = _safe_environment(environment, own)
-    return (
-        safe if keeps_home else children.with_other_home(safe, own, kubeconfig.with_name(f'home-of-{kubeconfig.name}'))
-    )
+    return dict(environment) if own is None or environment.get(ALLOW_VARIABLE) else _safe_environment(environment, own)
+
+
+def command_cover(environment: Mapping[str, str], folder: Path) -> Cover | None:
+    """What makes `~/.kube/config` the test's kubeconfig for a command with a `command_environment`."""
+    if os.environ.get(ALLOW_VARIABLE) or environment.get(ALLOW_VARIABLE):
+        return None
+    own = own_cluster()
+    return children.cover_for(environment, own.files if own else (), folder)
 
 
 def check_command(argv: list[str], environment: Mapping[str, str], cwd: str | None) -> None:

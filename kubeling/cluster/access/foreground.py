@@ -4,6 +4,7 @@ import os
 import signal
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 from kcore.terminal import SIGNAL_EXIT_BASE
 
@@ -30,19 +31,31 @@ def run(argv: Sequence[str], environment: Mapping[str, str], started: Callable[[
 
     Signals stay blocked, so that the cleanup can finish. Raises OSError.
     """
-    mask = signal.pthread_sigmask(signal.SIG_BLOCK, AWAITED)
-    ignored_by_python = signal.SIGPIPE, signal.SIGXFSZ
-    pid = os.posix_spawnp(argv[0], list(argv), environment, setsigmask=mask, setsigdef=ignored_by_python)
+    pid = start(argv, environment)
     started(pid)
     return wait(pid)
 
 
-def wait(pid: int) -> int:
-    """Pass signals on to a child until it ends, and return its exit code. The caller has blocked AWAITED."""
-    while not (ended := os.waitpid(pid, os.WNOHANG))[0]:
+def start(argv: Sequence[str], environment: Mapping[str, str]) -> int:
+    """Block AWAITED, start the command, and return its id. Raises OSError."""
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, AWAITED)
+    ignored_by_python = signal.SIGPIPE, signal.SIGXFSZ
+    return os.posix_spawnp(argv[0], list(argv), environment, setsigmask=mask, setsigdef=ignored_by_python)
+
+
+def wait(pid: int, send: Callable[[int], None] | None = None, *, any_child: bool = False) -> int:
+    """Pass signals on to a child until it ends, and return its exit code. The caller has blocked AWAITED.
+
+    send:       passes a signal on in another way.
+    any_child:  whether to reap all other children that end meanwhile.
+    """
+    send = send or partial(os.kill, pid)
+    while (ended := os.waitpid(-1 if any_child else pid, os.WNOHANG))[0] != pid:
+        if ended[0]:
+            continue
         number, from_terminal = _next_signal()
         if number in FORWARDED_SIGNALS and not (number in FROM_KEYS and from_terminal):  # the command got Ctrl-C itself
-            os.kill(pid, number)
+            send(number)
     code = os.waitstatus_to_exitcode(ended[1])
     return code if code >= 0 else SIGNAL_EXIT_BASE - code
 

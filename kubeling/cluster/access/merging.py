@@ -10,6 +10,7 @@ from pathlib import Path
 
 from kclient.kubefile import SECTIONS, syntax_error
 from kcore import filelocks, goyaml, presence
+from kcore.covers import covered
 from kcore.env import Env
 from kcore.meta.objects import Obj, get_path
 from kubeling.cluster.errors import ClusterError
@@ -71,6 +72,7 @@ def remove(paths: Iterable[Path], find: Callable[[Obj], Entries], env: Env) -> N
 
 def read(path: Path, env: Env) -> Obj:
     """Read a kubeconfig file. A missing file counts as an empty one. Raises ClusterError."""
+    path = covered(path)
     if os.path.exists(path) and not presence.is_file(path) and path != Path(os.devnull):
         raise ClusterError(f'{path} is not a regular file.')
     try:
@@ -92,6 +94,7 @@ def _is_section(value: object) -> bool:
 @contextlib.contextmanager
 def changing(path: Path, env: Env, mode: int = 0o600) -> Iterator[Obj]:
     """Lock a kubeconfig file and yield its content, which is written back after the block. Raises ClusterError."""
+    path = covered(path)
     if path == Path(os.devnull):
         yield read(path, env)
         return

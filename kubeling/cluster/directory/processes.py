@@ -5,6 +5,7 @@ import ctypes
 import os
 import re
 import select
+import signal
 import sys
 from collections.abc import Iterable
 from pathlib import Path
@@ -19,6 +20,8 @@ from kubeling.cluster.forks import prctl
 from kubeling.cluster.settings.layout import Layout
 
 PR_SET_NAME = 15
+GRACE_S = 5.0
+"""The time that the processes of `stop_trees` have to end."""
 POLL_S = 0.01
 """The interval at which processes are polled. Old kernels and some sandboxes have no pidfd."""
 SUPERVISOR_PID_FILE = re.compile(r'(?P<data>.*)/run/(?P<name>supervisor|server-\d+)\.pid(?P<gone> \(deleted\))?')
@@ -109,6 +112,19 @@ def wait_for_exit(processes: Iterable[psutil.Process], timeout_s: float) -> list
                     break
                 select.select([], [], [], POLL_S)
     return left
+
+
+def stop_trees(roots: Iterable[psutil.Process], number: signal.Signals) -> list[psutil.Process]:
+    """Signal the processes and their descendants. Returns those that still run after GRACE_S."""
+    found: dict[psutil.Process, None] = {}
+    for root in roots:
+        with contextlib.suppress(psutil.Error):
+            if root not in found:
+                found |= dict.fromkeys([root, *root.children(recursive=True)])
+    for process in found:
+        with contextlib.suppress(psutil.Error):
+            process.send_signal(number)
+    return wait_for_exit(found, GRACE_S)
 
 
 def redirect(log: Path) -> None:

@@ -4,6 +4,7 @@ It holds each call that can name an address. Most go on unchanged.
 """
 
 import errno
+import fcntl
 import os
 import socket
 import struct
@@ -21,20 +22,28 @@ _MESSAGE_NAME = struct.Struct('QI')
 _MMSGHDR_BYTES = 64
 _MESSAGES_MAX = 1024
 """UIO_MAXIOV, the most messages that sendmmsg(2) takes."""
+_WITH_ADDRESS = ('connect', 'sendmsg', 'sendmmsg')
+_SET_FLAGS = 0x40082104
+_SYNC_WAKE_UP = 1
+"""The request and the flag that let a caller and its answer take turns on one CPU. Source: linux/seccomp.h."""
 _INT = 0xFFFFFFFF
 _NAMESPACES = ('mnt', 'net', 'pid', 'user')
 _IDENTITY = (b'Uid', b'Gid', b'Groups', b'CapEff')
 
 
-def install() -> int:
-    """Filter the calling thread and all that it starts. Returns the descriptor for `serve`. Raises OSError."""
+def install(*rules: bytes) -> int:
+    """Filter the calling thread and all that it starts. Returns the descriptor for `serve`. Raises OSError.
+
+    rules:  hold further calls.
+    """
     if system.status_field(os.getpid(), b'Seccomp_filters') < 0:
         raise OSError(errno.ENOSYS, 'the filter needs Linux 5.9')
     whole = seccomp.build_filter(
-        seccomp.filter_rule(('connect', 'sendmsg', 'sendmmsg'), seccomp.NOTIFY),
+        seccomp.filter_rule(_WITH_ADDRESS, seccomp.NOTIFY),
         seccomp.answer_if_given('sendto', 4, seccomp.NOTIFY),
         seccomp.answer_if('fcntl', {0: door.NUMBER}, seccomp.NOTIFY),
         seccomp.filter_rule(['io_uring_setup'], seccomp.ERRNO | errno.ENOSYS),  # its work would pass no filter
+        *rules,
         foreign=seccomp.ALLOW,
     )
     try:
@@ -44,14 +53,18 @@ def install() -> int:
         return notifications.filter_thread(whole)
 
 
-def serve(listener: int) -> None:
-    """Answer the calls for ever."""
+def serve(listener: int, answer_other: Callable[[Notification], None]) -> None:
+    """Answer the calls for ever. answer_other: for those of the further rules; its OSError is the answer."""
+    with suppress(OSError):  # before Linux 6.6
+        fcntl.ioctl(listener, _SET_FLAGS, _SYNC_WAKE_UP)
     while True:
         with suppress(FileNotFoundError, InterruptedError):  # the caller has been interrupted or killed
             call = Notification(listener)
             if call.call == 'fcntl':
                 _answer_safely(_give_door, call)
-            elif found := _concerned(call):
+            elif call.call not in {*_WITH_ADDRESS, 'sendto'}:
+                _answer_safely(answer_other, call)
+            elif routing.has_had_targets() and (found := _concerned(call)):
                 threads.start(_answer_safely, _lead, call, *found)  # a pod may be slow to accept
             else:
                 call.leave_to_kernel()

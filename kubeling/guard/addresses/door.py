@@ -25,7 +25,7 @@ REFUSED = 0
 _MESSAGE_BYTES_MAX = 1 << 20
 _DESCRIPTORS_MAX = 253
 """SCM_MAX_FD of unix(7)."""
-_OWN_PROGRAM = r'(\S*/)?kctl$|kubeling\.cluster\.|import sys; .* from kubeling\.lockstep\.'
+_OWN_PROGRAM = r'(\S*/)?kctl$|kubeling\.cluster\.|import sys; .* from kubeling\.(lockstep|cluster)\.'
 
 
 def of_filter() -> socket.socket | None:
@@ -42,7 +42,7 @@ def of_filter() -> socket.socket | None:
 
 
 def is_own_program(argv: Sequence[str]) -> bool:
-    """Whether a command is `kctl`, a node agent or the monitor of a command. These run without the filter."""
+    """Whether a command is `kctl`, a node agent or the monitor or parent of a command. These run without the filter."""
     name = os.path.basename(argv[0])
     if not name.startswith('python'):
         return name == 'kctl'

@@ -17,6 +17,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from contextvars import copy_context
 from functools import cache, partial
+from operator import methodcaller
 from queue import SimpleQueue
 from typing import Any
 
@@ -37,6 +38,9 @@ class _State:
         self.work: SimpleQueue[Callable[[], None]] = SimpleQueue()
         self.outer: socket.socket | None = None
         """The door that has this process's clusters."""
+        self.rules: Sequence[bytes] = ()
+        """Those of `add_calls`."""
+        self.answer: Callable[[Any], None] = methodcaller('leave_to_kernel')
 
 
 _state = _State()
@@ -76,6 +80,17 @@ def set_targets(targets: Sequence[Target]) -> None:
             routing.set_targets(None, targets)
 
 
+def add_calls(rules: Sequence[bytes], answer: Callable[[Any], None]) -> None:
+    """Filter the child processes from now on, and let a function answer further calls. None may have started yet."""
+    install()
+    _state.rules = rules
+    _state.answer = answer
+
+
+def _is_filtering() -> bool:
+    return bool(_state.rules) or routing.has_targets()
+
+
 def new_door() -> socket.socket | None:
     """A door for a monitor, which checks its command's connections itself; None if no addresses are guarded."""
     return door.of_filter() or (doorman.new_door() if sys.platform == 'linux' and routing.has_targets() else None)
@@ -91,7 +106,7 @@ def is_filtered() -> bool:
 
 def _fork_exec(start: Callable[..., int], *args: Any) -> int:
     argv, programs, _, _, cwd, pairs, *_ = args
-    if routing.has_targets():
+    if _is_filtering():
         environment = os.environ if pairs is None else dict(pair.partition(b'=')[::2] for pair in pairs)
         candidates = (os.path.join(os.fsdecode(cwd or ''), os.fsdecode(program)) for program in programs)
         if _needs_filter(argv or programs, next(filter(os.path.isfile, candidates), ''), environment):
@@ -101,13 +116,13 @@ def _fork_exec(start: Callable[..., int], *args: Any) -> int:
 
 def _spawn(spawn: Callable[..., int], path: Any, argv: Any, env: Any, **options: Any) -> int:
     start = partial(spawn, path, argv, env, **options)
-    if routing.has_targets() and _needs_filter(argv, shutil.which(path) or '', os.environ if env is None else env):
+    if _is_filtering() and _needs_filter(argv, shutil.which(path) or '', os.environ if env is None else env):
         return _filtered(start)
     return start()
 
 
 def _system(system: Callable[[Any], int], command: Any) -> int:
-    if not (routing.has_targets() and _needs_filter(['sh'], '', os.environ)):
+    if not (_is_filtering() and _needs_filter(['sh'], '', os.environ)):
         return system(command)
     result: Future[int] = Future()  # it waits for the command, so it needs a thread of its own
     _filtered(partial(threads.start, _task(partial(system, command), result)))
@@ -118,10 +133,10 @@ def _needs_filter(words: Sequence[Any], program: str | bytes, environment: Mappi
     argv = [os.fsdecode(word) for word in words]
     if not argv or door.is_own_program(argv) or doorman.is_outside(argv):
         return False
-    return not (environment_as_text(environment).get(SETUID_VARIABLE) or _gains_privileges(os.fsdecode(program)))
+    return not (environment_as_text(environment).get(SETUID_VARIABLE) or gains_privileges(os.fsdecode(program)))
 
 
-def _gains_privileges(program: str) -> bool:
+def gains_privileges(program: str) -> bool:
     """Whether the filter would break a program. Each snap is a link to `snap`, which starts such a one."""
     if not os.path.isfile(program):
         return False
@@ -135,9 +150,9 @@ def _filtered[T](start: Callable[[], T]) -> T:
             from kubeling.guard.addresses import calls  # noqa: PLC0415 — Linux only
 
             _state.listener = Future()
-            threads.start(_launch, calls.install, _state.listener, _state.work)
+            threads.start(_launch, partial(calls.install, *_state.rules), _state.listener, _state.work)
             if _state.listener.result() >= 0:
-                threads.start(calls.serve, _state.listener.result())
+                threads.start(calls.serve, _state.listener.result(), _state.answer)
     result: Future[T] = Future()
     _state.work.put(_task(start, result))
     return result.result()
@@ -165,6 +180,8 @@ def _launch(add_filter: Callable[[], int], listener: Future[int], work: SimpleQu
         listener.set_result(add_filter())
     except OSError as e:
         listener.set_result(-1)
-        print(f"kubeling: the cluster's addresses are not guarded in child processes: {e.strerror}.", file=sys.stderr)
+        if routing.has_targets():
+            notice = f"kubeling: the cluster's addresses are not guarded in child processes: {e.strerror}."
+            print(notice, file=sys.stderr)
     while True:
         work.get()()

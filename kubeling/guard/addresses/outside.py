@@ -11,6 +11,7 @@ import os
 import sys
 from typing import Any, NoReturn
 
+from kcore.covers import COVER_VARIABLE
 from kubeling.guard.addresses import door
 
 _NOT_STARTED = 126
@@ -65,7 +66,7 @@ def _is_inherited(descriptor: int) -> bool:
 
 
 def serve() -> None:
-    """Run the program that the door at standard input asks for. It is killed if the door closes."""
+    """Run the program that the door at standard input asks for. If the door closes, it is killed with its own group."""
     import select  # noqa: PLC0415 — `leave` must not pay for these
     import signal  # noqa: PLC0415
     import socket  # noqa: PLC0415
@@ -84,7 +85,7 @@ def serve() -> None:
     with contextlib.suppress(OSError):  # the stand-in has gone, which the next line finds too
         door.send(way, pid)
     if way.fileno() in select.select([way.fileno(), linux.open_process(pid)], [], [])[0]:
-        os.kill(pid, signal.SIGKILL)
+        (os.killpg if os.getsid(pid) == pid else os.kill)(pid, signal.SIGKILL)
     door.send(way, os.waitpid(pid, 0)[1])
 
 
@@ -101,6 +102,7 @@ def _become(program: dict[str, Any], folder: int, *descriptors: int) -> NoReturn
         os.closerange(0, above)
         for copy, number in zip(copies, program['numbers'], strict=True):
             os.dup2(copy, number)
-        os.execve(program['argv'][0], program['argv'], program['env'])  # noqa: S606 — the stand-in's own program
+        cover = {name: os.environ[name] for name in os.environ.keys() & {COVER_VARIABLE}}  # also after `env -i`
+        os.execve(program['argv'][0], program['argv'], program['env'] | cover)  # noqa: S606 — the stand-in's own
     finally:
         os._exit(_NOT_STARTED)

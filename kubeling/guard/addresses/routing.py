@@ -1,11 +1,13 @@
 """The clusters whose addresses this process guards, and where a connection to one of them goes."""
 
 import socket
+import threading
 from collections.abc import Sequence
 from functools import lru_cache
+from typing import cast
 
 from kcore.ip import IPRange, ip_range, within
-from kubeling.guard.addresses import programs
+from kubeling.guard.addresses import door, programs
 from kubeling.guard.addresses.door import REFUSED
 from kubeling.guard.addresses.targets import Target, name_servers
 
@@ -14,6 +16,14 @@ _DNS_PORT = 53
 _running: dict[object, tuple[Target, ...]] = {}
 _ever: set[Target] = set()
 """The ranges of all clusters so far, without the way to them. They stay closed to a process that outlives its test."""
+_outer: list[socket.socket] = []
+"""The door to the process that knows further clusters, if there is one."""
+_asking = threading.Lock()
+
+
+def set_outer(way: socket.socket) -> None:
+    """Let the process behind a door decide about each address that no cluster of this process has."""
+    _outer[:] = [way]
 
 
 def set_targets(owner: object, targets: Sequence[Target]) -> None:
@@ -25,7 +35,11 @@ def set_targets(owner: object, targets: Sequence[Target]) -> None:
 
 
 def has_targets() -> bool:
-    return bool(_running)
+    return bool(_running or _outer)
+
+
+def has_had_targets() -> bool:
+    return bool(_ever or _outer)
 
 
 def target_of(host: str, port: int) -> Target | None:
@@ -35,6 +49,8 @@ def target_of(host: str, port: int) -> Target | None:
 
 def concerns(host: str, port: int) -> bool:
     """Whether `route` may object to a destination. This is quick."""
+    if _outer:
+        return host not in {'127.0.0.1', '::1'}
     return programs.is_of_cluster(host) or _find(list(_ever), host, port) is not None
 
 
@@ -44,6 +60,9 @@ def route(kind: int, host: str, port: int) -> int | None:
     None if the destination stays as it is. kind: the type of the socket.
     """
     target = target_of(host, port) or _find(list(_ever), host, port)
+    if target is None and _outer:
+        with _asking:
+            return cast('int | None', door.ask(_outer[0], 'route', kind, host, port))
     if target is None:
         return REFUSED if programs.is_of_cluster(host) and programs.leads_to_other(kind, host, port) else None
     if kind != socket.SOCK_STREAM or not target.agents:

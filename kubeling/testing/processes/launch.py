@@ -24,6 +24,8 @@ from kcore.meta.times import parse_time
 from knode.runtime.driver import ContainerSpec
 from kubeling.cluster.access.environment import child_environment
 from kubeling.guard.discovery import API_NAMES
+from kubeling.guard.home import links
+from kubeling.guard.home.cover import home_of
 from kubeling.guard.own import ALLOW_VARIABLE, GUARD_VARIABLE
 from kubeling.lockstep.contract import MonitorPlan
 from kubeling.testing import guarding
@@ -180,6 +182,7 @@ class Launch:
             cluster._outputs.remove(process._diagnosis)
             detours.remove(detour)
             await process.stop()
+            links.keep_new_entries(self._home, home_of({**os.environ, **(self.options.env or {})}))
             cluster.clock.raise_failure()
 
     async def _pods(self) -> _Pods | None:
@@ -192,18 +195,24 @@ class Launch:
 
     def _guarded(self, plan: MonitorPlan) -> MonitorPlan:
         """Keep the command away from the user's own cluster. Raises OwnClusterRefused."""
+        env = guarding.command_environment(plan.env)
+        cover = guarding.command_cover(env, self._home.with_name(f'covers-{self.name}'))
+        if cover:  # the links are for a command that cannot be traced
+            plan = plan._replace(covers=cover.files, traced_env=plan.traced_env | {'HOME': str(home_of(env))})
+            env = links.with_other_home(env, cover, self._home)
         own = guarding.own_cluster()
-        if own is None or plan.env.get(ALLOW_VARIABLE):
-            return plan
-        home = plan.env.get('HOME', '')
-        has_mounted_home = any(Path(target).is_relative_to(home) for target in plan.paths) if home else False
-        env = guarding.command_environment(plan.env, self._kubeconfig, keeps_home=has_mounted_home)
+        if own is None or env.get(ALLOW_VARIABLE):
+            return plan._replace(env=env)
         guarding.check_command(plan.argv, env, os.fspath(self.options.cwd or ''))
-        traced_env = plan.traced_env
+        traced = own.without(plan.covers or ())
         if plan.hostname:  # the names of the API server lead to the test's
-            of_pod = own._replace(servers={one: name for one, name in own.servers.items() if one.host not in API_NAMES})
-            traced_env = traced_env | {GUARD_VARIABLE: of_pod.to_json()}
+            traced = traced._replace(servers={one: at for one, at in own.servers.items() if one.host not in API_NAMES})
+        traced_env = plan.traced_env | {GUARD_VARIABLE: traced.to_json()}
         return plan._replace(env=env, traced_env=traced_env, own_servers=list(own.servers))
+
+    @property
+    def _home(self) -> Path:
+        return self.world.site.folder / f'home-{self.name}'
 
     @property
     def _kubeconfig(self) -> Path:

@@ -164,7 +164,7 @@ ALL_WAYS = {
     *('import', 'earlier', 'set-up', 'tear-down', 'path', 'thread', 'pool', 'process'),
     *(f'{form}-{path}' for form in ('plain', 'virtual') for path in ('home', 'absolute')),
 }
-REFUSED = {'import', 'earlier', 'set_up', 'path', 'command[plain-absolute]', 'command[virtual-absolute]'}
+REFUSED = {'import', 'earlier', 'set_up', 'path'}
 
 
 def reached(project, prefix):
@@ -338,7 +338,7 @@ def test_a_script_without_pytest_is_guarded_against_the_kubeconfig_of_its_variab
 
 
 OTHER_LANGUAGES = """
-    import os, subprocess, pytest
+    import os, shutil, subprocess, pytest
 
     OWN = os.path.expanduser('~/.kube/config')
 
@@ -348,7 +348,7 @@ OTHER_LANGUAGES = """
         assert open('nodes').read() == 'kept\\nnode/node-1\\nnode/node-2\\n'
 
     def test_traced(cluster):
-        with cluster.run(['sh', 'nodes.sh', OWN], time='virtual') as process:
+        with cluster.run(['sh', 'nodes.sh', shutil.copy(OWN, 'copy')], time='virtual') as process:
             process.wait()
 
     def test_flag(cluster):
@@ -397,7 +397,8 @@ def test_the_command_of_kctl_cluster_run_is_guarded_too(project):
     project.write({'mine.py': CLIENTS['urllib'], 'sender.py': SENDER.replace('sys.stdin.read()', '')})
     run = ('cluster', 'run', '--pods=simulated', '--nodes=1', '--')
     python = sys.executable
-    done = project.kctl(*run, python, 'sender.py', 'way-run', str(project.kubeconfig))
+    project.write({'copy': project.kubeconfig.read_text()})
+    done = project.kctl(*run, python, 'sender.py', 'way-run', 'copy')
     assert (done.returncode, project.own.requests) == (122, []), done.stdout
     assert 'by the process sender.py' in done.stdout
     done = project.kctl(*run, python, 'sender.py', 'meant-run', '~/.kube/config', **{ALLOW_VARIABLE: '1'})
@@ -419,11 +420,14 @@ WRAPPER = """
 """
 
 
-@pytest.mark.parametrize(('path', 'code', 'said'), [('~', 0, 'Passed'), ('', 1, 'tried to reach your own cluster')])
+@pytest.mark.parametrize(
+    ('path', 'code', 'said'), [('~/.kube/config', 0, 'Passed'), ('copy', 1, 'tried to reach your own cluster')]
+)
 def test_the_operator_of_a_search_for_bugs_gets_the_tests_cluster_or_is_refused(project, path, code, said):
     example = ROOT / 'examples/operators/planted-bugs'
     project.write({'wrapper.py': WRAPPER, 'steps.yaml': f'steps: [{{apply: {example}/deploy/sample.yaml}}]'})
-    command = (sys.executable, 'wrapper.py', str(example / 'mended.py'), f'{path or project.home}/.kube/config')
+    command = (sys.executable, 'wrapper.py', str(example / 'mended.py'), path)
+    project.write({'copy': project.kubeconfig.read_text()})
     search = ('test-operator', '-f', str(example / 'deploy'), '--scenario=steps.yaml', '--faults=rest')
     done = project.kctl(*search, '--', *command)
     assert (done.returncode, project.own.requests) == (code, []), done.stdout

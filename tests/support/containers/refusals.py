@@ -24,3 +24,8 @@ WITHOUT_FILE_FEATURES = (
     'ENOTSUP',
     'unshare,mount,chroot,mknodat,openat2,setxattr,lsetxattr,listxattr,llistxattr',
 )
+
+
+def denying(error: str, calls: str) -> tuple[str, ...]:
+    """A command prefix under which these system calls, with commas between them, fail with an error."""
+    return (*_DENY, error, calls)

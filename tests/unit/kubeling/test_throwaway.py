@@ -9,7 +9,7 @@ import pytest
 from kubeling import throwaway
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.overrides import override
-from kubeling.guard.own import ALLOW_VARIABLE
+from kubeling.guard.own import ALLOW_VARIABLE, GUARD_VARIABLE
 
 LOGS = {'api-1.log': 'served', 'store-1.log': 'stored'}
 
@@ -64,7 +64,7 @@ def write_kubeconfig(file, server):
 @pytest.mark.parametrize(
     ('has_own', 'allowed', 'is_guarded'), [(True, '', True), (True, '1', False), (False, '', False)]
 )
-def test_the_command_gets_another_home_if_the_users_has_a_cluster_that_it_may_not_reach(
+def test_the_command_is_guarded_if_the_user_has_a_cluster_that_it_may_not_reach(
     folder, tmp_path, monkeypatch, *, has_own, allowed, is_guarded
 ):
     home = tmp_path / 'user'
@@ -79,7 +79,8 @@ def test_the_command_gets_another_home_if_the_users_has_a_cluster_that_it_may_no
     with throwaway.Throwaway(simulated=True, given=override(), logs=None) as cluster:
         variables = cluster.wait_until_ready()
     assert variables['KUBECONFIG'] == str(folder / 'kubeconfig')
-    assert variables['HOME'] == str(folder / 'home' if is_guarded else home)
+    assert variables['HOME'] == str(home)
+    assert (GUARD_VARIABLE in variables) == is_guarded
 
 
 def test_a_command_line_that_selects_the_users_cluster_is_refused_unless_it_is_allowed(folder, tmp_path, monkeypatch):

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from kubeling.guard.children import keep_new_entries, with_other_home
-from kubeling.guard.discovery import find_own_cluster
+from kubeling.guard.children import cover_for
+from kubeling.guard.home.links import keep_new_entries, with_other_home
 from tests.support.testing.own_cluster import write_kubeconfig
 
 
@@ -23,7 +23,9 @@ def real(tmp_path):
 @pytest.fixture
 def home(tmp_path, real):
     environment = {'HOME': str(real), 'KUBECONFIG': str(write_kubeconfig(tmp_path / 'test', 'https://test.invalid'))}
-    return Path(with_other_home(environment, find_own_cluster({'HOME': str(real)}), tmp_path / 'home')['HOME'])
+    return Path(
+        with_other_home(environment, cover_for(environment, (), tmp_path / 'covers'), tmp_path / 'home')['HOME']
+    )
 
 
 def files_of(folder):
