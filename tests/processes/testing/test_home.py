@@ -301,6 +301,14 @@ def test_a_command_as_a_pod_has_the_real_home_too(home):
     assert (home / 'seen').read_text().split() == [str(home), 'https://127.0.0.1']
 
 
+def test_the_clusters_own_kubectl_needs_no_cover(home, tmp_path, monkeypatch):
+    (tmp_path / 'kubectl').write_text(f'#!/bin/sh\n{SERVER}echo $HOME $PPID; server "$KUBECONFIG"')
+    (tmp_path / 'kubectl').chmod(0o755)
+    monkeypatch.setenv('PATH', str(tmp_path), prepend=os.pathsep)
+    with Cluster(nodes=0) as cluster:
+        assert cluster.kubectl().split() == [str(home), str(os.getpid()), 'https://127.0.0.1']
+
+
 def test_new_entries_in_a_home_of_links_are_kept(home):
     line = 'mkdir ~/new; echo kept > ~/new/file; touch ~/suite/done'
     with Cluster(nodes=0) as cluster, cluster.run(['sh', '-c', line], env={launcher.SETUID_VARIABLE: '1'}):
