@@ -11,7 +11,7 @@ from knode.network.dns.corefile import Block, is_within, parse
 from knode.network.dns.rewrites import Revert, is_name, reverted, rewritten
 from knode.network.dns.zone import NO_DATA, Answer, Record, Zone, address_record
 
-MACHINE_NAMES = ('host.kubeling.internal', 'host.docker.internal')
+MACHINE_NAMES = ('host.kubeling.internal', 'host.docker.internal', 'host.k3d.internal', 'host.minikube.internal')
 FAILED = Answer('SERVFAIL')
 
 

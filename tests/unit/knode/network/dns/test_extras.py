@@ -44,6 +44,8 @@ def hosts(last=''):
     ('question', 'files', 'words'),
     [
         ('host.docker.internal', {}, 'your machine'),
+        ('host.k3d.internal', {}, 'your machine'),
+        ('host.minikube.internal', {}, 'your machine'),
         ('host.kubeling.internal', {}, 'your machine'),
         ('db.ns.svc.cluster.local', {}, 'your machine'),
         ('db.test', {'a.override': 'rewrite name db.test host.docker.internal'}, 'your machine'),
