@@ -4,6 +4,7 @@ The syntax is the Corefile's. Keys that end in `.override` belong to the block o
 `.server` hold further blocks, as in k3s and AKS. Source: coredns corefile.5.md, plugin/{hosts,rewrite,forward}.
 """
 
+import math
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -12,7 +13,9 @@ from pathlib import PurePath
 from kcore.contracts.clusterdns import CLUSTER_DOMAIN, PORT
 from kcore.contracts.clusterset import CLUSTERSET_DOMAIN
 from kcore.ip import IPAddress, ip_address
+from knode.network.dns import syntax
 from knode.network.dns.rewrites import Rename, Revert, Rewrite, by_prefix, by_substring, by_suffix, is_name
+from knode.network.dns.syntax import FOLDED, Line
 
 COREFILE = 'Corefile'
 MACHINE = '/etc/resolv.conf'
@@ -23,39 +26,19 @@ EXPRESSIONS_MAX = 64
 """The most regular expressions in all server blocks."""
 EXPRESSION_BYTES_MAX = 64 * 1024
 """The memory limit of each regular expression."""
-WITHOUT_EFFECT = frozenset({
-    'bufsize', 'cache', 'debug', 'errors', 'health', 'loadbalance', 'log', 'loop', 'prometheus', 'ready', 'reload',
-})  # fmt: skip
-"""The plugins that change no answer."""
+WITHOUT_EFFECT = {
+    'bufsize': 1, 'cache': math.inf, 'debug': 0, 'errors': 1, 'health': 1, 'loadbalance': 2, 'log': math.inf, 'loop': 0,
+    'prometheus': 1, 'ready': 1, 'reload': 2,
+}  # fmt: skip
+"""The plugins that change no answer, with the most arguments of each."""
 TUNING = frozenset({'expire', 'force_tcp', 'health_check', 'max_concurrent', 'max_fails', 'policy', 'prefer_udp'})
 """The options of `forward` that change no answer."""
-_WORD = re.compile(r'"([^"]*)"|(#.*)|(\S+)')
+_BEFORE_BRACE = frozenset({'expire', 'max_concurrent', 'max_fails', 'no_reverse', 'policy', 'ttl'})
+"""The options of `hosts` and `forward` that do not take a closing brace on their line for an argument."""
 _GROUP = re.compile(r'\{(\d{1,2})\}')
 _HOSTS_OPTIONS = frozenset({'fallthrough', 'no_reverse', 'reload', 'ttl'})
 ALL = ('',)
 """The zones that cover every name."""
-
-
-class CorefileError(ValueError):
-    """A setting that is malformed or not supported. The text goes into an event."""
-
-    def __init__(self, file: str, number: int, why: str) -> None:
-        super().__init__(f'{file}, line {number}: {why}')
-        self.file = file
-
-
-@dataclass(slots=True)
-class Line:
-    """One directive of a Corefile."""
-
-    file: str
-    number: int
-    words: list[str]
-    inner: list[Line] = field(default_factory=list)
-    """The directives between the braces that follow this directive."""
-
-    def error(self, why: str) -> CorefileError:
-        return CorefileError(self.file, self.number, why)
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,40 +91,16 @@ def parse(files: Mapping[str, str], own: str = '', domain: str = CLUSTER_DOMAIN)
     reader = _Reader(files, own, domain)
     for name in sorted(files):
         if name == COREFILE or name.endswith('.server'):
-            reader.read_blocks(_lines(name, files[name]))
+            reader.read_blocks(syntax.read(name, files[name], has_servers=True))
     usual = Block(forwards=[Forward('', (MACHINE,))], zones=[''], cluster_zones=ALL)
     root = reader.blocks.setdefault('', usual if COREFILE not in files else Block(zones=['']))
     stock = root.forwards
     root.forwards = []  # a forward of the root zone would hide those after it
     for name in sorted(files):
         if name.endswith('.override'):
-            reader.read_plugins(root, _lines(name, files[name]))
+            reader.read_plugins(root, syntax.read(name, files[name]))
     root.forwards += stock
     return reader.blocks
-
-
-def _lines(name: str, text: str) -> list[Line]:
-    top: list[Line] = []
-    levels = [top]
-    for number, raw in enumerate(text.splitlines(), 1):
-        line = None
-        for quoted, comment, word in _WORD.findall(raw):
-            if word == '{' and levels[-1]:
-                levels.append(levels[-1][-1].inner)
-                line = None
-            elif word == '}' and len(levels) > 1:
-                levels.pop()
-                line = None
-            elif word in {'{', '}'} or len(levels) > 3:
-                raise CorefileError(name, number, f'unexpected {word[:80]!r}')
-            elif not comment:
-                if line is None:
-                    line = Line(name, number, [])
-                    levels[-1].append(line)
-                line.words.append(word or quoted)
-    if len(levels) > 1:
-        raise levels[-2][-1].error('a closing brace is missing')
-    return top
 
 
 def _name(line: Line, text: str) -> str:
@@ -179,8 +138,10 @@ class _Reader:
                 continue
             if not line.inner:
                 raise line.error(f'{line.words[0][:80]!r} is not followed by a block of plugins')
+            if line.words[-1].endswith(','):
+                raise line.error('another zone must follow the comma')
             block = Block()
-            for key in ' '.join(line.words).replace(',', ' ').split():
+            for key in (word.removesuffix(',') for word in line.words):
                 zone = _name(line, key.removeprefix('dns://').removesuffix(f':{PORT}'))
                 if self.blocks.setdefault(zone, block) is not block:
                     raise line.error(f'the zone {zone}. has a block already')
@@ -190,9 +151,12 @@ class _Reader:
     def read_plugins(self, block: Block, lines: Iterable[Line]) -> None:
         for line in lines:
             block.directives.append(line)
+            _check_line_breaks(line)
             match line.words:
                 case ['hosts', *words]:
                     self._hosts(block, line, words)
+                case ['rewrite', _, _, *_] if line.inner:
+                    raise line.error('a rule of rewrite stands either on its line or in braces')
                 case ['rewrite', *words]:
                     block.rewrites.append(self._rewrite(line, [*words, *(w for one in line.inner for w in one.words)]))
                 case ['forward', zone, *servers]:
@@ -231,7 +195,7 @@ class _Reader:
             if file in self._hosts_files:
                 raise line.error(f'another hosts plugin reads {file} already')
             self._hosts_files.add(file)
-            entries += _lines(file, self._files[file])
+            entries += syntax.read_hosts(file, self._files[file])
         elif words and '/' in words[0] and file != 'NodeHosts':  # the names of nodes are always served
             raise line.error(f'no key {file[:80]!r} holds the hosts file')
         reverse = not any(one.words[0] == 'no_reverse' for one in line.inner)
@@ -339,6 +303,19 @@ def _full(text: str) -> str:
     return text.lower().removesuffix('.') + '.'
 
 
+def _check_line_breaks(line: Line) -> None:
+    """Refuse a plugin whose arguments, or those of its last option, would run on into what follows them."""
+    plugin, *arguments = line.words
+    if len(arguments) > WITHOUT_EFFECT.get(plugin, math.inf):
+        raise line.error(f'{plugin} has too many arguments, and each plugin needs a line of its own; {FOLDED}')
+    if plugin == 'rewrite' or not (line.inner and line.inner[-1].has_closing_brace):
+        return
+    last = line.inner[-1]
+    is_entry = plugin == 'hosts' and last.words[0] not in _HOSTS_OPTIONS
+    if not (is_entry or (plugin in {'hosts', 'forward'} and last.words[0] in _BEFORE_BRACE)):
+        raise last.misplaced_brace()
+
+
 def _imports_custom(line: Line) -> bool:
     """Whether the line imports the keys of `coredns-custom`, which are read without it too."""
-    return line.words[0] == 'import' and line.words[-1].endswith(('*.override', '*.server'))
+    return line.words[:-1] == ['import'] and line.words[-1].endswith(('*.override', '*.server'))

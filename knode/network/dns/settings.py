@@ -19,8 +19,9 @@ from kcore.meta.gvk import CONFIGMAPS, NODES
 from kcore.meta.objects import Obj, name_of, status_of
 from kcore.statefile import Damaged, read_state, write_state
 from kcore.tasks import start_restarting
-from knode.network.dns.corefile import Block, CorefileError, parse
+from knode.network.dns.corefile import Block, parse
 from knode.network.dns.names import Names
+from knode.network.dns.syntax import CorefileError
 from knode.node.config import NodeConfig
 
 log = structlog.get_logger('knode.dns')

@@ -20,7 +20,8 @@ from kcore.features.choice import BROKEN_PATH, RELEASE_PATH, ReleaseChoice
 from kcore.meta.gvk import CONFIGMAPS, SERVICES, Resource
 from kcore.meta.objects import Obj, spec_of
 from kingress.plan.nginx import served_classes
-from knode.network.dns.corefile import CorefileError, parse
+from knode.network.dns.corefile import parse
+from knode.network.dns.syntax import CorefileError
 from knode.network.dns.pitfalls import pitfalls
 
 START_LINES_MAX = 10

@@ -12,10 +12,11 @@ from kcontrol.controllers.clusterdns.plan import service as dns_service
 from kcore.meta.gvk import CONFIGMAPS, EVENTS, NODES, Resource
 from kcore.statefile import write_state
 from kcore.tasks import stop
-from knode.network.dns.corefile import EXPRESSIONS_MAX, MACHINE, RULES_MAX, CorefileError, parse
+from knode.network.dns.corefile import EXPRESSIONS_MAX, MACHINE, RULES_MAX, parse
 from knode.network.dns.names import Names
 from knode.network.dns.pitfalls import pitfalls
 from knode.network.dns.settings import FILE, VERSION, DnsSettings
+from knode.network.dns.syntax import CorefileError
 from knode.network.dns.zone import Zone, ZoneSources
 from knode.node.config import NodeConfig
 from tests.support.plane import run_virtually
@@ -89,6 +90,8 @@ def test_each_name_is_answered_by_its_rule():
     expected = {
         'host.docker.internal': HOST,
         'host.kubeling.internal': HOST,
+        'host.minikube.internal': HOST,
+        'host.k3d.internal': HOST,
         'host.docker.internal AAAA': 'NOERROR',
         'db.ns.svc.cluster.local': f'host.docker.internal. {HOST}',
         'node-1': '10.244.0.1',
