@@ -11,6 +11,7 @@ import structlog
 
 from kcore.env.readiness import ReadinessWatcher, watch_readable
 from kcore.ip import family_of
+from kcore.shares import Shares
 from kcore.tasks import start_detached
 from kingress.proxy.pool import BackendPool
 from kingress.proxy.streams import choose_backend
@@ -104,7 +105,7 @@ class Datagrams:
     """The proxy's UDP sockets. Processes share a port, and the kernel keeps a client with one of them."""
 
     def __init__(self, pool: BackendPool, rng: Random, flows_max: int, true_client: Callable[[str], str]) -> None:
-        """flows_max: beyond it, a new flow replaces the one whose client has been silent longest."""
+        """flows_max: beyond it, the client with the most flows loses the one in which it has been silent longest."""
         self._pool = pool
         self._rng = rng
         self.flows_max = flows_max
@@ -112,7 +113,7 @@ class Datagrams:
         self._ports: dict[Address, _Port] = {}
         self._watchers: dict[Address, ReadinessWatcher] = {}
         self.flows: dict[tuple[_Port, Address], _Flow] = {}
-        """The flows, ordered by their client's last datagram."""
+        self._shares = Shares[tuple[_Port, Address]]()
 
     def serve(self, sites: Mapping[Address, PortSite]) -> dict[Address, OSError]:
         """Switch to these sites. Returns the addresses that cannot be bound."""
@@ -133,7 +134,7 @@ class Datagrams:
             backends = port.site.stream.backends if port.site.stream else ()
             is_routed = any((one.service, one.port) == (flow.backend.service, flow.backend.port) for one in backends)
             if not is_routed or not port.site.admits(self._true_client(peer[0])):
-                self.flows.pop((port, peer)).close()
+                self._end((port, peer))
         return failed
 
     def _listen(self, address: Address, site: PortSite) -> None:
@@ -153,11 +154,12 @@ class Datagrams:
                 data, peer = port.sock.recvfrom(DATAGRAM_BYTES_MAX)
             except BlockingIOError:
                 return
-            flow = self.flows.pop((port, peer), None)
-            if flow is None or flow.is_closed:
-                flow = self._begin(port, peer)
+            key = port, peer
+            if key in self.flows and self.flows[key].is_closed:
+                self._end(key)
+            flow = self.flows.get(key) or self._begin(port, peer)
             if flow is not None:
-                self.flows[port, peer] = flow
+                self._shares.touch(key)
                 flow.send(data)
 
     def _begin(self, port: _Port, peer: Address) -> _Flow | None:
@@ -169,12 +171,18 @@ class Datagrams:
         if backend is None or address is None:
             return None
         if len(self.flows) >= self.flows_max:
-            self.flows.pop(next(iter(self.flows))).close()
-        return _Flow(self._pool, backend, address, partial(port.reply, peer))
+            self._end(self._shares.longest_idle(client))
+        flow = self.flows[port, peer] = _Flow(self._pool, backend, address, partial(port.reply, peer))
+        self._shares.add((port, peer), client)
+        return flow
+
+    def _end(self, key: tuple[_Port, Address]) -> None:
+        self._shares.discard(key)
+        self.flows.pop(key).close()
 
     def tick(self) -> None:
         """End the flows that are idle, or whose endpoint is gone. Call it once a second."""
         for key, flow in [*self.flows.items()]:
             flow.idle_s += 1
             if flow.idle_s >= IDLE_S or flow.address not in self._pool.endpoints(flow.backend):
-                self.flows.pop(key).close()
+                self._end(key)

@@ -18,13 +18,13 @@ from prometheus_client import CollectorRegistry, Counter, Histogram
 
 from kcore.env import Env
 from kcore.ip import join_address
+from kcore.shares import Shares
 from kcore.tasks import start
 from knode.network.dns.forward import FORWARDS_MAX, DnsForwarder, Unanswered
 from knode.network.dns.names import FAILED, Names
 from knode.network.dns.zone import ADDRESS_TYPES, Answer, Zone
 from knode.network.proxy.backlog import Backlog, Slicer
 from knode.network.proxy.listeners import Listeners
-from knode.network.proxy.shares import Shares
 
 if TYPE_CHECKING:
     from knode.network.dns.messages import Query

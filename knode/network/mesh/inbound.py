@@ -151,7 +151,7 @@ class Inbound(Link):
         if (
             request is None
             or not self._listener.serves(request)
-            or not work.has_capacity(request.client, udp=request.udp)
+            or not (request.udp or work.has_capacity(request.client))
         ):
             work.refused += 1
             self.send(Kind.RESET, number)

@@ -8,5 +8,5 @@ A program on the machine's network never sees a relayed client as 127.0.0.1, unl
 
 A load balancer's loopback address uses all endpoints even with `externalTrafficPolicy: Local`, as kube-proxy does for
 clients on a node. For `trafficDistribution`, a program of the machine is on the node whose agent accepts its
-connection. When a node's sockets run out, `shares` decides which holder gives way.
+connection. When a node's sockets run out, `kcore.shares` decides which holder gives way.
 """

@@ -16,7 +16,7 @@ from knode.network.proxy.first_datagrams import FirstDatagrams
 from knode.network.proxy.model import Address, Frontend
 from knode.network.proxy.route import Route
 from knode.network.proxy.sockets import Then
-from knode.network.proxy.udp import DATAGRAMS_MAX, SILENT_FLOW_CHECK_S, UdpPort
+from knode.network.proxy.udp import DATAGRAMS_MAX, UdpPort
 from knode.network.proxy.work import Work
 
 _ADDRESSES = {IPV4.domain: struct.Struct('>2xH4s8x'), IPV6.domain: struct.Struct('>2xH4x16s4x')}
@@ -45,10 +45,8 @@ class Datagrams:
         self._ports: defaultdict[Address, dict[Address, UdpPort | FirstDatagrams]] = defaultdict(dict)
         """The port of each flow, by server and then client; while its socket is being created, its datagrams."""
         self._watcher = watch_readable(listener, self._readable)
-        self._sweep = work.loop.call_later(SILENT_FLOW_CHECK_S, self._end_silent)
 
     def close(self) -> None:
-        self._sweep.cancel()
         self._watcher.close()
         self._listener.close()
         for server in [*self._ports]:
@@ -91,7 +89,7 @@ class Datagrams:
             known.keep(data)
             return
         route = self._route(server)
-        if route is None or route.forbids(client[0]) or not self._work.has_capacity(client[0], udp=True):
+        if route is None or route.forbids(client[0]):
             self._work.refused += 1
             return
         first = self._ports[server][client] = FirstDatagrams()
@@ -102,21 +100,26 @@ class Datagrams:
         is_waiting = self._ports.get(server, {}).get(client) is first
         route = self._route(server)  # it may have changed meanwhile
         if is_waiting and sock is not None and route is not None:
-            port = self._ports[server][client] = UdpPort(server, route, self._work, sock)
+            on_unused = partial(self._work.loop.call_soon, self._close_if_idle, client, server)
+            port = self._ports[server][client] = UdpPort(server, route, self._work, sock, on_unused)
             for data in first.take():
                 port.receive(memoryview(data), client)
             return
         if sock is not None:
             sock.close()
         if is_waiting:
-            del self._ports[server][client]
+            self._forget(client, server)
 
-    def _end_silent(self) -> None:
-        for server, ports in [*self._ports.items()]:
-            for client, port in [*ports.items()]:
-                if isinstance(port, UdpPort) and port.idle:
-                    del ports[client]
-                    port.close()
-            if not ports:
-                del self._ports[server]
-        self._sweep = self._work.loop.call_later(SILENT_FLOW_CHECK_S, self._end_silent)
+    def _close_if_idle(self, client: Address, server: Address) -> None:
+        """Close a port without a flow, so that the limit of flows bounds these sockets too."""
+        port = self._ports.get(server, {}).get(client)
+        if isinstance(port, UdpPort):
+            port.read()  # a datagram that has just arrived begins another flow
+            if port.idle:
+                self._forget(client, server)
+                port.close()
+
+    def _forget(self, client: Address, server: Address) -> None:
+        del self._ports[server][client]
+        if not self._ports[server]:
+            del self._ports[server]

@@ -14,6 +14,7 @@ from functools import partial
 from kcore.contracts.nat64 import is_translated, to_ipv4_if_nat64
 from kcore.env.readiness import watch_readable
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, family_of
+from kcore.shares import Shares
 from knode.network.netns.aliases import client_of
 from knode.network.netns.outlet import Outlet
 from knode.network.netns.queue import Packet
@@ -24,7 +25,6 @@ from knode.network.proxy.end import End
 from knode.network.proxy.model import MACHINE, MACHINE_IPV6, Address, Backend, Frontend, Target
 from knode.network.proxy.relay import Relay, SocketEnd
 from knode.network.proxy.route import Route
-from knode.network.proxy.shares import Shares
 from knode.network.proxy.sockets import Then, abort
 from knode.network.proxy.tcp import Acceptor, join
 from knode.network.proxy.work import Work

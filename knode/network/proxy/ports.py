@@ -9,11 +9,11 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
+from kcore.shares import Shares
 from knode.network.proxy.choice import Choice
 from knode.network.proxy.model import NOTHING, Frontend, Plan, Target
 from knode.network.proxy.onnode import NodePort
 from knode.network.proxy.route import Route
-from knode.network.proxy.shares import Shares
 from knode.network.proxy.sockets import reserve
 from knode.network.proxy.tcp import TcpPort
 from knode.network.proxy.traced import TracedPort

@@ -2,10 +2,14 @@
 
 A flow ends with its backend, and after half a minute of silence; its client's next datagram begins another. If the
 name server of an agent refuses a flow's first datagram, the next one gets it; see `Route.order`.
+
+No flow is refused at the limit. The client with the most loses its longest-idle one, which is usually over: a client
+cannot tell the proxy that it has closed a socket.
 """
 
 import contextlib
 import socket
+from collections.abc import Callable
 from functools import partial
 from typing import Protocol
 
@@ -27,13 +31,24 @@ DATAGRAMS_MAX = 64
 class UdpPort:
     """A UDP frontend, with a flow for each client."""
 
-    def __init__(self, address: Address, route: Route, work: Work, sock: socket.socket | None = None) -> None:
-        """sock: a socket of another network namespace that is already bound to the address. Raises OSError."""
+    def __init__(
+        self,
+        address: Address,
+        route: Route,
+        work: Work,
+        sock: socket.socket | None = None,
+        on_unused: Callable[[], object] = lambda: None,
+    ) -> None:
+        """sock: a socket of another network namespace that is already bound to the address. Raises OSError.
+
+        on_unused: is called when a flow has ended or was refused.
+        """
+        self._on_unused = on_unused
         self._route = route
         self._work = work
         self._sock = sock or work.listeners.udp(address)
         self._flows: dict[Address, Flow] = {}
-        self._watcher = watch_readable(self._sock, self._readable)
+        self._watcher = watch_readable(self._sock, self.read)
         self._sweep = work.loop.call_later(SILENT_FLOW_CHECK_S, self._end_silent)
         self._sweep.cancel()
 
@@ -60,12 +75,14 @@ class UdpPort:
         if self._flows.pop(flow.client, None) is not None:
             self._work.flows -= 1
             flow.close()
+            self._on_unused()
 
     def reply(self, data: memoryview, client: Address) -> None:
         with contextlib.suppress(OSError):  # full, or the client is gone: datagrams may be lost
             self._sock.sendto(data, client)
 
-    def _readable(self) -> None:
+    def read(self) -> None:
+        """Pass on the datagrams that have arrived."""
         view = self._work.scratch
         for _ in range(DATAGRAMS_MAX):
             try:
@@ -77,37 +94,27 @@ class UdpPort:
             self.receive(view[:read], client[:2])
 
     def receive(self, data: memoryview, client: Address) -> None:
-        flow = self._flows.pop(client, None)
+        flow = self._flows.get(client) or self._begin(client)
         if flow is None:
-            flow = self._begin(client)
-        if flow is not None:
-            self._flows[client] = flow  # the flows stay ordered by their last datagram
-            self._work.bytes += len(data)
-            flow.send(data)
+            self._work.refused += 1
+            self._on_unused()
+            return
+        self._flows[client] = flow
+        self._work.bytes += len(data)
+        flow.send(data)
 
     def _begin(self, client: Address) -> Flow | None:
         route = self._route
         work = self._work
-        order = route.order(work.shown(client[0]), work) if self._make_capacity(client[0]) else []
+        order = route.order(work.shown(client[0]), work)
         flow = Flow(self, (route.source(client[0]), client[1]), order, work) if order else None
         if flow is None or flow.closed:
-            work.refused += 1
             return None
         if not self._flows:
+            self._sweep.cancel()
             self._sweep = work.loop.call_later(SILENT_FLOW_CHECK_S, self._end_silent)
         work.flows += 1
         return flow
-
-    def _make_capacity(self, client: str) -> bool:
-        """Whether the client may open a flow, after another one has been ended if necessary.
-
-        Past the client's share, the longest idle flow ends: most are one query and its answer.
-        """
-        if self._work.has_capacity(client, udp=True):
-            return True
-        if self._flows:
-            self.drop(next(iter(self._flows.values())))
-        return self._work.flows < self._work.flows_max
 
     def _end_silent(self) -> None:
         before = self._work.now() - IDLE_S
@@ -153,6 +160,8 @@ class Flow:
         self._watcher: ReadinessWatcher | None = None
         self._sock: socket.socket | RemoteChannel | None = None
         self.closed = False
+        if len(work.flowing) >= work.flows_max:
+            work.flowing.longest_idle(client[0]).abort()
         work.flowing.add(self, client[0])
         self._next()
 
@@ -191,8 +200,12 @@ class Flow:
         for data in self._first.take():
             self.send(memoryview(data))
 
-    def send(self, data: memoryview) -> None:
+    def _touch(self) -> None:
         self.seen = self._work.now()
+        self._work.flowing.touch(self)
+
+    def send(self, data: memoryview) -> None:
+        self._touch()
         if self._order or self._sock is None:
             self._first.keep(data)
         if self._sock is None:
@@ -236,7 +249,7 @@ class Flow:
         if self._order:  # the flow stays with this backend
             self._order = []
             self._first.take()
-        self.seen = self._work.now()
+        self._touch()
         self._work.bytes += len(data)
         self._port.reply(data, self.client)
 

@@ -11,11 +11,11 @@ from kcore.contracts.private import on_machine
 from kcore.env import Env
 from kcore.env.openfiles import raise_open_files
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
+from kcore.shares import Shares
 from knode.network.netns.networks import NO_CLIENT, PodNetworks
 from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.model import Address, Backend, Target
 from knode.network.proxy.remote import Nowhere, Remote
-from knode.network.proxy.shares import Shares
 from knode.network.proxy.sockets import Then, abort, for_pods, from_source, reaches_wildcard, socket_for_backend
 from knode.network.traced import TracedNetwork, real_endpoint
 from knode.node.linux.loopback import POD_OCTET, owner_of

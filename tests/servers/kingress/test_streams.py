@@ -121,6 +121,33 @@ def test_each_udp_client_has_its_own_flow_on_a_port_that_tcp_uses_too(lab: Lab, 
     assert not lab.controller.server.datagrams.flows
 
 
+def test_the_client_with_the_most_udp_flows_loses_its_longest_silent_one(lab: Lab, udp, monkeypatch):
+    server, first, second = udp
+    proxy = lab.controller.server.datagrams
+    monkeypatch.setattr(proxy, 'flows_max', 3)
+    with socket.socket(type=socket.SOCK_DGRAM) as modest, socket.socket(type=socket.SOCK_DGRAM) as third:
+        modest.bind(('127.0.0.77', 0))
+        for client in (modest, third):
+            client.connect(first.getpeername())
+        for client in (modest, first, second, first, third):
+            client.send(b'x')
+            server.recv(1)
+        assert {peer for _, peer in proxy.flows} == {client.getsockname() for client in (modest, first, third)}
+
+
+def test_a_failed_udp_flow_is_replaced_at_its_clients_next_datagram(lab: Lab, udp, monkeypatch):
+    server, client, _ = udp
+    proxy = lab.controller.server.datagrams
+    client.send(b'1')
+    server.recv(1)
+    [failed] = proxy.flows.values()
+    monkeypatch.setattr(failed, 'is_closed', True)
+    client.send(b'2')
+    assert server.recv(1) == b'2'
+    [flow] = proxy.flows.values()
+    assert flow is not failed
+
+
 def test_udp_flows_are_limited_and_end_when_idle(lab: Lab, udp, monkeypatch):
     server, *clients = udp
     proxy = lab.controller.server.datagrams

@@ -190,6 +190,16 @@ async def test_new_flows_keep_all_their_first_datagrams(networks, pod, gate) -> 
     assert answers == [[f'{A} one', f'{A} two']] * 80
 
 
+async def test_a_pod_with_a_socket_for_each_datagram_is_answered_beyond_its_share_of_flows(networks, pod, gate) -> None:
+    a = await pod(networks, A)
+    gate.work.flows_max = 5
+    transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(Echo, (HOST, 0))
+    server = transport.get_extra_info('sockname')
+    with contextlib.closing(transport):
+        assert [await a.do('ask', *server, str(n)) for n in range(100)] == [f'{A} {n}' for n in range(100)]
+    await until(lambda: len(gate.gate._datagrams._ports[server]) == gate.work.flows == 5)
+
+
 async def test_a_udp_flow_on_the_port_of_the_new_listener_does_not_block_the_agents_start(
     networks, monkeypatch
 ) -> None:

@@ -217,3 +217,14 @@ def test_only_pod_addresses_of_other_machines_have_an_owner():
 def test_the_oldest_node_with_kernel_routes_decides_the_network_mode():
     peers = [Peer(mode, FAR, '', 1, mode, str(age)) for age, mode in enumerate(['carrier', 'vxlan', 'routes'])]
     assert (cluster_mode(peers), cluster_mode(peers[:1])) == ('vxlan', 'carrier')
+
+
+async def test_a_client_at_its_share_of_another_machines_flows_loses_its_longest_idle_one(pair):
+    pair.far.flows_max = 2
+    pod = pair.keep(socket.socket(type=socket.SOCK_DGRAM))
+    pod.bind((POD, PORT))
+    for number in range(5):
+        pair.keep(socket.socket(type=socket.SOCK_DGRAM)).sendto(bytes([number]), (VIP, PORT))
+        async with asyncio.timeout(30):
+            assert await pair.loop.sock_recv(pod, 1) == bytes([number])
+    assert (pair.far.flows, pair.far.refused) == (2, 0)

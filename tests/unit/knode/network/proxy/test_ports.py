@@ -316,6 +316,21 @@ async def test_idle_flows_end_and_beyond_the_limit_the_longest_idle_one_ends(pro
         assert proxy.work.refused == 0
 
 
+async def test_a_client_at_its_share_loses_its_own_flow_whichever_port_has_that(proxy, serve):
+    await serve(10)
+    proxy.work.flows_max = 3
+    proxy.set(to(10, frontends=(UDP, Frontend('UDP', OTHER, PORT))))
+    with contextlib.ExitStack() as stack:
+        modest, *greedy = (stack.enter_context(datagrams(f'{NET}.{n}')) for n in (77, 60, 60, 60, 60))
+        for client in greedy[:2]:
+            client.connect((OTHER, PORT))
+        for client in (modest, *greedy[:2], greedy[0], greedy[2]):
+            await ask(client, b'a')
+        assert {flow.client for flow in proxy.work.flowing} == {s.getsockname() for s in (modest, greedy[0], greedy[2])}
+        await ask(greedy[3], b'a')
+        assert {flow.client for flow in proxy.work.flowing} == {s.getsockname() for s in (modest, *greedy[2:])}
+
+
 async def test_a_failure_to_listen_is_reported_once_and_retried(proxy, serve):
     await serve(10)
     with socket.create_server((VIP, PORT)) as taken:

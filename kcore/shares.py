@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 
 class Shares[T]:
-    """A set whose items have owners."""
+    """A set whose items have owners. The items of each are ordered from its oldest to its newest."""
 
     def __init__(self) -> None:
         self._owners: dict[T, str] = {}
@@ -39,3 +39,14 @@ class Shares[T]:
         """The item to evict for `owner`: the largest holder's newest, unless `owner` would then hold more than it."""
         most = max(self._held.values(), key=len, default={})
         return next(reversed(most)) if len(most) > self.count(owner) + 1 else None
+
+    def touch(self, item: T) -> None:
+        """Make an item its owner's newest, because it is in use."""
+        owner = self._owners.get(item)
+        if owner is not None:
+            held = self._held[owner]
+            held[item] = held.pop(item)
+
+    def longest_idle(self, owner: str) -> T:
+        """The item to evict for `owner`: the largest holder's oldest, and its own in a tie. There must be an item."""
+        return next(iter(max(self._held.get(owner, {}), *self._held.values(), key=len)))
