@@ -15,6 +15,7 @@ from aiohttp import web
 from kcore.env import Env
 from kcore.logql.model import AGENT_PATH, SEARCH_S, QueryError, Search
 from kcore.meta.objects import Obj
+from kcore.shares import Shares
 from kcore.tasks import start_detached, stop
 from knode.logs.store.collector import LogCollector
 from knode.logs.store.threads import to_the_end
@@ -23,7 +24,7 @@ from knode.node.errors import BadRequestError
 SEARCHES_AT_ONCE = 2
 """Most concurrent searches. Of the agent's four disk threads, one stays free for the collector and one for pods."""
 REQUESTS_MAX = 100
-"""The most open queries, and also the most tails. For a further one, the node is reported as not answering."""
+"""The most open queries, and also the most tails. They are shared fairly, by the namespaces that a search may read."""
 REQUEST_BYTES_MAX = 4 << 20
 HEARTBEAT_S = 1.0
 CATCH_UP_S = 2.0
@@ -37,7 +38,7 @@ class SearchHandlers:
         self._env = env
         self._collector = collector
         self._threads = asyncio.Semaphore(SEARCHES_AT_ONCE)
-        self._requests = {'queries': 0, 'tails': 0}
+        self._requests = {kind: Shares[asyncio.Task[Obj]]() for kind in ('queries', 'tails')}
 
     def routes(self) -> list[web.RouteDef]:
         return [web.post(AGENT_PATH, self._post)]
@@ -48,20 +49,28 @@ class SearchHandlers:
         except TypeError as e:
             raise BadRequestError(f'not a search: {e}') from None
         kind = 'queries' if search.positions is None else 'tails'
-        if self._requests[kind] >= REQUESTS_MAX:
-            return web.Response(status=429, text=f'it serves at most {REQUESTS_MAX} log {kind} at once')
+        requests = self._requests[kind]
+        readers = ','.join(sorted(search.grants or ()))  # an agent does not learn the user
+        limit = f'serves at most {REQUESTS_MAX} log {kind} at once'
+        if len(requests) >= REQUESTS_MAX:
+            evicted = requests.giving_way(readers)
+            if evicted is None:
+                return web.Response(status=429, text=f'it {limit}')
+            requests.discard(evicted)
+            evicted.cancel()
         response = web.StreamResponse(headers={'Content-Type': 'application/json'})
-        self._requests[kind] += 1
         task = start_detached('search logs', self._answer(search))
+        requests.add(task, readers)
         try:
             with contextlib.suppress(ConnectionError):  # the API server has left
                 await response.prepare(request)
                 while not task.done():
                     await response.write(b' ')
                     await asyncio.wait([task], timeout=HEARTBEAT_S)
-                await response.write_eof(orjson.dumps(task.result()))
+                found = {'error': f'a node {limit}, and you have the most'} if task.cancelled() else task.result()
+                await response.write_eof(orjson.dumps(found))
         finally:
-            self._requests[kind] -= 1
+            requests.discard(task)
             await stop(task)
         return response
 
