@@ -180,7 +180,9 @@ class NameService:
         return etc.parse(disk.read(RESOLVER).decode(errors='replace') if disk.exists(RESOLVER) else '')
 
     def _servers_of_machine(self) -> list[str]:
-        return [s for s in self._resolver_of_machine().addresses if s != self._config.cluster_dns]
+        """All of them but this server itself. On the machine, a private address of the cluster is another host's."""
+        own = '' if self._config.pod_network == 'private' else self._config.cluster_dns
+        return [server for server in self._resolver_of_machine().addresses if server != own]
 
     async def _connect(self, host: str, port: int, kind: socket.SocketKind) -> socket.socket:
         """Connect to the server of a stub domain. The machine may reach neither a ClusterIP nor port 53 of a pod."""

@@ -48,7 +48,10 @@ class Names:
         of_machine = etc.parse(self._of_machine('resolv.conf'))
         inherited = of_machine
         if state.own_network:
-            inherited = etc.without_local_servers(of_machine, self._host.dns_relay)
+            node = self._host.node_network
+            inherited = etc.without_local_servers(
+                of_machine, self._host.dns_relay, node.covers if node else lambda _: False
+            )
         wanted = etc.resolver(state.pod, inherited, cluster_dns, self._host.cluster_domain)
         if spec.root is None and wanted == of_machine:
             return None, []

@@ -3,7 +3,7 @@
 Source: pkg/kubelet/kubelet_pods.go (managedHostsFileContent), pkg/kubelet/network/dns/dns.go.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 
 from kcore.contracts.clusterdns import CLUSTER_DOMAIN
@@ -161,14 +161,20 @@ def omissions(wanted: Resolver, applied: Resolver) -> Iterator[str]:
         )
 
 
-def without_local_servers(of_machine: Resolver, instead: str) -> Resolver:
-    """The settings for a pod with its own network, which reaches neither the machine's stub resolver nor IPv6."""
-    if not instead:
+def without_local_servers(of_machine: Resolver, relay: str, is_of_cluster: Callable[[str], bool]) -> Resolver:
+    """The settings for a pod with its own network. The agent's relay takes the place of each server that it lacks.
+
+    Such a pod reaches neither the machine's stub resolver, nor IPv6, nor a server within the ranges of its cluster.
+    """
+    if not relay:
         return of_machine
-    reached = [s for s in of_machine.servers if IPV4.is_address(s) and not s.startswith(('0.', '127.', '169.254.'))]
-    if ':' in instead:  # the pod may have no IPv4
-        reached = []
-    return replace(of_machine, servers=tuple(reached) or (instead,))
+
+    def is_reached(server: str) -> bool:
+        is_routed = IPV4.is_address(server) and not server.startswith(('0.', '127.', '169.254.'))
+        return is_routed and IPV4.is_address(relay) and not is_of_cluster(server)  # else the pod may have no IPv4
+
+    servers = _unique(server if is_reached(server) else relay for server in of_machine.addresses)
+    return replace(of_machine, servers=servers or (relay,))
 
 
 def _unique(texts: Iterable[str]) -> tuple[str, ...]:

@@ -143,3 +143,15 @@ async def test_an_answer_is_kept_until_a_watch_brings_a_change(names_with, domai
     assert names.answer(f'ns.svc.{domain}', 'A').code == 'NXDOMAIN'
     service.namespaces.apply([Put({'metadata': {'name': 'ns', 'resourceVersion': '1'}})])
     assert names.answer(f'ns.svc.{domain}', 'A').code == 'NOERROR'
+
+
+@pytest.mark.parametrize(
+    ('pod_network', 'own', 'is_asked'), [('private', '10.96.0.10', True), ('own', '127.96.0.10', False)]
+)
+async def test_a_resolver_with_the_address_of_cluster_dns_is_asked_unless_it_is_this_server(
+    names_with, tmp_path, monkeypatch, *, pod_network, own, is_asked
+):
+    monkeypatch.setattr('knode.agent.names.RESOLVER', tmp_path / 'resolv.conf')
+    (tmp_path / 'resolv.conf').write_text(f'nameserver {own}\nnameserver 192.0.2.53\n')
+    names = names_with(dns_listen='127.0.0.1:1053', pod_network=pod_network, cluster_dns=own)
+    assert names._servers_of_machine() == ([own, '192.0.2.53'] if is_asked else ['192.0.2.53'])

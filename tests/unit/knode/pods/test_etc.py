@@ -137,8 +137,23 @@ def test_search_domains_beyond_the_limits_are_left_out_and_reported(searches, ke
 
 @pytest.mark.parametrize('server', ['127.0.0.53', '0.0.0.0', 'fe80::1%eth0', ''])
 def test_a_server_that_a_pod_cannot_reach_is_replaced_by_the_clusters(server):
-    found = etc.without_local_servers(etc.parse(f'nameserver {server}\nsearch lan\n'), '127.96.0.10')
+    found = etc.without_local_servers(etc.parse(f'nameserver {server}\nsearch lan\n'), '127.96.0.10', lambda _: False)
     assert found.text == 'search lan\nnameserver 127.96.0.10\n'
+
+
+@pytest.mark.parametrize(
+    ('servers', 'relay', 'expected'),
+    [
+        ('10.96.0.10', '10.96.0.0', '10.96.0.0'),
+        ('10.96.0.53 192.0.2.1 127.0.0.53', '10.96.0.0', '10.96.0.0 192.0.2.1'),
+        ('192.0.2.1 fd00::53', '10.96.0.0', '192.0.2.1 10.96.0.0'),
+        ('192.0.2.1 no-address', '10.96.0.0', '192.0.2.1'),
+        ('192.0.2.1', 'fd00:10:96::', 'fd00:10:96::'),
+    ],
+)
+def test_the_relay_takes_the_place_of_each_server_that_a_pod_cannot_reach(servers, relay, expected):
+    found = etc.without_local_servers(etc.Resolver(tuple(servers.split())), relay, lambda ip: ip.startswith('10.96.'))
+    assert ' '.join(found.servers) == expected
 
 
 def test_a_long_pod_name_is_cut_in_the_same_way_in_its_full_name(make_pod):

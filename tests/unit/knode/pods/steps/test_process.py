@@ -279,6 +279,14 @@ async def test_the_relay_and_not_cluster_dns_stands_in_for_the_machines_resolver
     assert Path(started.mounts['/etc/resolv.conf'].source).read_text() == 'nameserver 10.96.0.0\n'
 
 
+@pytest.mark.parametrize(('server', 'given'), [('10.96.0.53', '10.96.0.0'), ('10.97.0.53', '10.97.0.53')])
+async def test_the_relay_stands_in_for_a_resolver_that_the_clusters_ranges_hide(start, server, given):
+    node = {'dns_relay': '10.96.0.0', 'node_network': SimpleNamespace(covers=lambda ip: ip.startswith('10.96.'))}
+    files = {'/etc/resolv.conf': f'nameserver {server}\n'}
+    started = await start(pod={'dnsPolicy': 'Default'}, own_network=True, node=node, files=files)
+    assert Path(started.mounts['/etc/resolv.conf'].source).read_text() == f'nameserver {given}\n'
+
+
 async def test_a_program_of_the_machine_asks_no_daemon_of_the_machine_for_names(start):
     resolved = {'/etc/nsswitch.conf': 'passwd: files systemd\nhosts: resolve [!UNAVAIL=return] files dns\n'}
     mount = (await start(image=PROGRAM, files=resolved)).mounts['/etc/nsswitch.conf']
