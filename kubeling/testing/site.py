@@ -7,6 +7,7 @@ import secrets
 import socket
 from contextlib import ExitStack
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -17,12 +18,12 @@ from kapi.config import ApiConfig
 from kcontrol.config import ControlConfig
 from kcore.contracts.gaps import outer_collection
 from kcore.contracts.pace import KUBERNETES_PACE, NAMESPACE
-from kcore.contracts.private import CLUSTER_CIDRS, SERVICE_CIDRS, default_ranges
+from kcore.contracts.private import CLUSTER_CIDRS, default_ranges
 from kcore.contracts.simulation import NOWHERE, SIMULATOR_USER
 from kcore.contracts.users import NODE_USER, NODES_GROUP
 from kcore.env import Env
 from kcore.env.net import BACKLOG
-from kcore.ip import IPV6, families_of, ip_ranges, join_address
+from kcore.ip import IPV6, Family, IPRange, families_of, ip_range, ip_ranges, join_address, join_ranges
 from kcore.settings import Config, explain
 from knode.agent import simulated_machine
 from knode.node.config import NodeConfig
@@ -72,6 +73,22 @@ def _routed(*ranges: str) -> Target | None:
         return None
     routed = tuple(str(network) for network in networks if not (network.is_loopback or network.is_multicast))
     return Target(routed) if routed else None
+
+
+@cache
+def _free_ranges(families: tuple[Family, ...], *named: str) -> tuple[str, str]:
+    """The ranges of simulated pods and Services. The guard closes them to the test, so they avoid what it may dial.
+
+    They stay the same for a process, whose clusters share booted templates.
+    named: the two ranges of the test's `settings`, each of which may be empty.
+    """
+    from kubeling.cluster.settings import reach  # noqa: PLC0415 — few simulated clusters have private addresses
+
+    given = _routed(*filter(None, named))
+    pods: dict[Family, IPRange] = {}
+    services: dict[Family, IPRange] = {}
+    reach.fill_ranges(families, pods, services, [*reach.networks(), *map(ip_range, given.ranges if given else ())])
+    return join_ranges(pods.values()), join_ranges(services.values())
 
 
 class Site:
@@ -215,7 +232,7 @@ class Site:
         families = families_of(named) if named else IP_FAMILIES[self._shape.ip_family]
         pods = default_ranges(CLUSTER_CIDRS, families)
         if self._shape.pod_network == PRIVATE or IPV6 in families:
-            found['api-1']['service_cidr'] = default_ranges(SERVICE_CIDRS, families)
+            pods, found['api-1']['service_cidr'] = _free_ranges(families, ranges.pod_range, ranges.service_range)
             found['manager-1']['cluster_cidr'] = pods
         for n, name in enumerate(self._shape.node_names, 1):
             own = {'name': name, 'kubeconfig': unused, 'data_dir': self.folder / name, 'cluster_cidr': pods}

@@ -104,7 +104,8 @@ def trials(tmp_path, monkeypatch) -> Trials:
     monkeypatch.setattr(launch, 'launched', start_cluster)
     monkeypatch.setattr(preparation, 'check_ports', lambda *_: None)
     monkeypatch.setattr(claims, 'SOCKETS', Path(os.devnull))  # A running cluster may have the default addresses.
-    monkeypatch.setattr(network, 'machine_networks', dict)
+    monkeypatch.setattr('kubeling.cluster.settings.reach.interfaces', dict)
+    monkeypatch.setattr('kubeling.cluster.settings.reach.networks', list)
     monkeypatch.setattr(userns, 'best_user_id_mode', lambda: userns.UserIdMode.SINGLE)
     monkeypatch.setattr(socket, 'getaddrinfo', resolve)
     monkeypatch.setattr(forks, 'in_a_fork', lambda call: call())

@@ -9,7 +9,7 @@ import struct
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from kcore.ip import IPV4, IPV6, family_of, pack_address, unpack_address
+from kcore.ip import IPV4, IPV6, IPRange, family_of, ip_range, pack_address, unpack_address
 from knode.network.netns.netlink import CREATE, DUMP, EXCL, REPLACE, Message, attribute, attributes, nest, text, u32
 
 NEWLINK = 16
@@ -57,6 +57,8 @@ SCOPE_HOST = 254
 SCOPE_ANY = 255
 UNICAST = 1
 LOCAL = 2
+DEAD_ENDS = frozenset({6, 7, 8})
+"""The types of route blackhole, unreachable and prohibit."""
 PROTOCOL_STATIC = 4
 LOOPBACK = 1
 """Index of `lo` in every namespace."""
@@ -168,6 +170,14 @@ def target_by_gateway(body: bytes) -> tuple[str, int] | None:
     """The address and prefix length of a route in the router; None if the route has no gateway."""
     found = attributes(body[_ROUTE.size :])
     return (unpack_address(found[RTA_DST]), _ROUTE.unpack_from(body)[1]) if RTA_GATEWAY in found else None
+
+
+def reached_by_route(body: bytes) -> IPRange | None:
+    """The destination of a route; None for a default route, a dead end, and a route of another protocol than IP."""
+    domain, prefix, _, _, _, _, _, kind, _ = _ROUTE.unpack_from(body)
+    if domain not in {IPV4.domain, IPV6.domain} or not prefix or kind in DEAD_ENDS:
+        return None
+    return ip_range(f'{unpack_address(attributes(body[_ROUTE.size :])[RTA_DST])}/{prefix}', strict=False)
 
 
 def index_of_link(body: bytes) -> int:

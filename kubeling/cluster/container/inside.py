@@ -18,6 +18,7 @@ from pathlib import Path
 
 from kcore import filelocks, imports, log
 from kcore.env import Env
+from kcore.ip import ip_range
 from kcore.tasks import causes
 from knode.node.errors import os_text
 from knode.runtime.door.machine import remedies
@@ -71,10 +72,12 @@ def start(data: Path, request: StartRequest, env: Env) -> dict[str, object]:
     with imports.quickly():
         from kubeling.cluster.lifecycle.start import start_cluster  # noqa: PLC0415 — the other programs start sooner
         from kubeling.cluster.reports.progress import Progress  # noqa: PLC0415
+        from kubeling.cluster.settings import reach  # noqa: PLC0415
 
     log.setup('kctl', level='warning', final=False)
     os.environ['KAPI_IN_CONTAINER'] = 'true'
     os.environ.setdefault('KNODE_HOST_ADDRESS', _host_address(env))
+    reach.around_container[:] = map(ip_range, request.reached)
     answer: dict[str, object] = {}
     try:
         with request.template(data) as template:

@@ -17,7 +17,7 @@ from kubeling.cluster.directory import intact, lock
 from kubeling.cluster.errors import ClusterError, LeftRunning
 from kubeling.cluster.lifecycle import preparation
 from kubeling.cluster.lifecycle.start import Started
-from kubeling.cluster.settings import backups, network
+from kubeling.cluster.settings import backups, network, reach
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.overrides import Overrides, override
 
@@ -60,7 +60,8 @@ def start(engine: Engine, data: Path, request: StartRequest, env: Env, say: Say,
     settings = surroundings.collect(engine, say)
     with opened(engine, data, base_image, env, say) as container:
         layout = _planned(data, request, env)
-        request = replace(request, given=request.given | override(port_base=layout.port_base))
+        reached = tuple(map(str, reach.networks()))
+        request = replace(request, given=request.given | override(port_base=layout.port_base), reached=reached)
         wanted = replace(container, base_image=base_image or container.base_image)
         before = Layout.load(data, env)
         held = ports.of(before) if before and container.is_running() else []

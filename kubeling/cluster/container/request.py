@@ -25,10 +25,13 @@ class StartRequest:
     """The saved cluster that a new one is a copy of."""
     trust: bool = False
     quiet: bool = False
+    reached: tuple[str, ...] = ()
+    """The networks that the user's machine reaches. The container has neither its interfaces nor its routes."""
 
     def dump(self) -> str:
         source = self.source and str(self.source.resolve())
-        return json.dumps({'given': self.given.by_name, 'source': source, 'trust': self.trust, 'quiet': self.quiet})
+        sent = {'given': self.given.by_name, 'source': source, 'trust': self.trust, 'quiet': self.quiet}
+        return json.dumps(sent | {'reached': self.reached})
 
     @staticmethod
     def parse(text: str) -> StartRequest:
@@ -37,7 +40,8 @@ class StartRequest:
         if sent['given'].keys() - SETTINGS.keys():
             raise ClusterError('the container runs an earlier release; `kctl cluster restart` replaces it.')
         given = Overrides({name: SETTINGS[name].from_json(value) for name, value in sent['given'].items()})
-        return StartRequest(given, sent['source'] and Path(sent['source']), sent['trust'], sent['quiet'])
+        source = sent['source'] and Path(sent['source'])
+        return StartRequest(given, source, sent['trust'], sent['quiet'], tuple(sent.get('reached', ())))
 
     @contextlib.contextmanager
     def template(self, data: Path) -> Iterator[Template | None]:

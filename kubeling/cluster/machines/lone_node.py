@@ -50,7 +50,8 @@ class LoneNode:
         Raises ClusterError, CommandError.
         """
         given = self.given
-        layout = network.chosen(Layout(self.data, machine_defaults()).changed(given | override(nodes=1)), given)
+        layout = Layout(self.data, machine_defaults()).changed(given | override(nodes=1))
+        layout = network.chosen(layout, given, joins=True)
         network.check(layout)
         name = given.values.machine or host_name()
         listen = self.listen or own_address(self.server, name)

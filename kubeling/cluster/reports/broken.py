@@ -21,8 +21,8 @@ from kcore.meta.gvk import CONFIGMAPS, SERVICES, Resource
 from kcore.meta.objects import Obj, spec_of
 from kingress.plan.nginx import served_classes
 from knode.network.dns.corefile import parse
-from knode.network.dns.syntax import CorefileError
 from knode.network.dns.pitfalls import pitfalls
+from knode.network.dns.syntax import CorefileError
 
 START_LINES_MAX = 10
 """The most findings that a start prints."""

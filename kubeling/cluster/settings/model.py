@@ -211,7 +211,7 @@ class ClusterSettings(_KindSettings):
     )
     pod_range: str = setting(
         '',
-        f'The private addresses of pods and nodes ({CLUSTER_CIDR}); or one range of each family.',
+        f'The private addresses of pods and nodes ({CLUSTER_CIDR}, if it is free); or one range of each family.',
         commands=Command.STARTS,
         fixed=True,
         user_default=True,
@@ -220,7 +220,7 @@ class ClusterSettings(_KindSettings):
     )
     service_range: str = setting(
         '',
-        f'The private addresses of Services ({SERVICE_CIDR}); or one range of each family.',
+        f'The private addresses of Services ({SERVICE_CIDR}, if it is free); or one range of each family.',
         commands=Command.STARTS,
         fixed=True,
         user_default=True,

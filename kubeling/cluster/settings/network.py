@@ -7,49 +7,17 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
 from kcore.contracts import nodemounts
-from kcore.contracts.private import (
-    CLUSTER_CIDR,
-    CLUSTER_CIDRS,
-    NODE_PREFIX,
-    SERVICE_CIDR,
-    SERVICE_CIDRS,
-    PublishedPort,
-    check_ranges,
-    node_capacity,
-)
-from kcore.ip import (
-    IPV4,
-    IPV6,
-    Family,
-    IPRange,
-    covers,
-    family_of,
-    ip_address,
-    ip_range,
-    ip_ranges,
-    join_address,
-    join_ranges,
-    within,
-)
+from kcore.contracts.private import NODE_PREFIX, PublishedPort, check_ranges, node_capacity
+from kcore.ip import IPV4, IPV6, Family, IPRange, covers, family_of, ip_range, ip_ranges, join_address, join_ranges
 from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.settings import reach
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE, ClusterSettings, family_option
 from kubeling.cluster.settings.overrides import Overrides, override
 from kubeling.cluster.settings.systems import IS_LINUX
-from kubeling.guard.addresses.targets import name_servers
 
 NAMES = ('pod_network', 'pod_range', 'service_range')
 """The settings that `chosen` decides. All machines of a cluster have the same."""
-PRIVATE_RANGES = {
-    IPV4: ('10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10'),
-    IPV6: ('fc00::/7', '2001:db8::/32'),
-}
-"""The ranges of RFC 1918 and RFC 6598; of RFC 4193 and RFC 3849."""
-USUAL_RANGES = {
-    IPV4: ((CLUSTER_CIDR, SERVICE_CIDR), ('10.42.0.0/16', '10.43.0.0/16'), ('172.28.0.0/16', '172.29.0.0/16')),
-    IPV6: ((CLUSTER_CIDRS[IPV6], SERVICE_CIDRS[IPV6]), ('fd42:10:42::/56', 'fd42:10:43::/112')),
-}
-"""The ranges of pods and Services. A new cluster takes the first ones that the machine's own networks leave free."""
 ALLOW_LOW_PORTS = '`sudo sysctl -w net.ipv4.ip_unprivileged_port_start=0`'
 SERVICE_PREFIXES = {IPV4: range(12, 28), IPV6: range(48, 124)}
 
@@ -63,18 +31,17 @@ def with_default(given: Overrides, defaults: ClusterSettings) -> Overrides:
 
 
 def obstacle(settings: ClusterSettings) -> str:
-    """Why a new cluster cannot have the usual private addresses on this machine; empty if it can."""
+    """Why a new cluster cannot have private addresses on this machine; empty if it can."""
     from kubeling.cluster.settings.sandbox import why_not_private  # noqa: PLC0415 — Linux only
 
-    taken = machine_networks()
-    for ranges in zip(*USUAL_RANGES[IPV4], strict=True):
-        if all(any(map(ip_range(text).overlaps, taken)) for text in ranges):
-            return "this machine's networks overlap the usual private ranges"
     return why_not_private(settings.sandbox)
 
 
-def chosen[L: Layout](layout: L, given: Overrides) -> L:
-    """The layout of a new cluster with the network that the options ask for. Raises ClusterError."""
+def chosen[L: Layout](layout: L, given: Overrides, *, joins: bool = False) -> L:
+    """The layout of a new cluster with the network that the options ask for. Raises ClusterError.
+
+    joins: it is for a node of an existing cluster, whose ranges do not follow the routes of the day.
+    """
     has_ranges = 'pod_range' in given or 'service_range' in given
     if given.values.is_upstream or has_ranges:
         given = override(pod_network=PRIVATE) | given
@@ -89,16 +56,11 @@ def chosen[L: Layout](layout: L, given: Overrides) -> L:
         if has_ranges:
             raise ClusterError('--cluster-cidr and --service-cidr need --pod-network private.')
         return layout
-    taken = machine_networks()
+    taken = reach.interfaces()
     pods = _ranges('--cluster-cidr', asked.pod_range, taken) if 'pod_range' in given else {}
     services = _ranges('--service-cidr', asked.service_range, taken) if 'service_range' in given else {}
     families = _families(asked.ip_family, [*pods], [*services])
-    for family in families:
-        usual_pods, usual_services = zip(*USUAL_RANGES[family], strict=True)
-        if family not in pods:
-            pods[family] = _first_free(usual_pods, [*taken, *services.values()], '--cluster-cidr')
-        if family not in services:
-            services[family] = _first_free(usual_services, [*taken, *pods.values()], '--service-cidr')
+    reach.fill_ranges(families, pods, services, taken if joins else reach.networks())
     pod_range = join_ranges(pods[family] for family in families)
     service_range = join_ranges(services[family] for family in families)
     try:
@@ -131,37 +93,12 @@ def _ranges(option: str, text: str, taken: dict[IPRange, str]) -> dict[Family, I
     except ValueError as e:
         raise ClusterError(f'{option} needs a network such as 10.42.0.0/16, or one of each IP family: {e}.') from None
     for family, network in networks.items():
-        if not any(covers(ip_range(private), network) for private in PRIVATE_RANGES[family]):
-            raise ClusterError(f'{option}: {network} is not within {", ".join(PRIVATE_RANGES[family])}.')
+        private = reach.PRIVATE_RANGES[family]
+        if not any(covers(ip_range(text), network) for text in private):
+            raise ClusterError(f'{option}: {network} is not within {", ".join(private)}.')
         for other in filter(network.overlaps, taken):
             raise ClusterError(f'{option}: {network} overlaps {other} of the interface {taken[other]}; choose another.')
     return networks
-
-
-def _first_free(candidates: Iterable[str], taken: Sequence[IPRange], option: str) -> IPRange:
-    # Where this runs in a pod, the range with its name server has the Services of the outer cluster.
-    servers = name_servers()
-    for network in sorted(map(ip_range, candidates), key=lambda one: any(within(s, [one]) for s in servers)):
-        if not any(map(network.overlaps, taken)):
-            return network
-    raise ClusterError(f"this machine's networks overlap the usual private ranges; name a free one with {option}.")
-
-
-def machine_networks() -> dict[IPRange, str]:
-    """The networks of this machine with their interfaces. Pods could not reach one that a cluster's range covers."""
-    import psutil  # noqa: PLC0415 — a command that only shows its options does not need it
-
-    return {
-        _network_of(one.address, one.netmask): name
-        for name, addresses in psutil.net_if_addrs().items()
-        for one in addresses
-        if one.family in {IPV4.domain, IPV6.domain}
-    }
-
-
-def _network_of(address: str, netmask: str | None) -> IPRange:
-    length = int(ip_address(netmask)).bit_count() if netmask else family_of(address).bits
-    return ip_range(f'{address.partition("%")[0]}/{length}', strict=False)
 
 
 def conflict(layout: Layout, given: Overrides) -> str:

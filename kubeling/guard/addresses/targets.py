@@ -22,9 +22,9 @@ class Target(NamedTuple):
         return cls(*map(tuple, fields))
 
 
-def name_servers() -> list[str]:
-    """The machine's name servers. If the tests run in a pod, one can lie in the usual range of Services."""
+def name_servers(file: Path | None = None) -> list[str]:
+    """The name servers of the machine, or those of another file like its resolv.conf."""
     try:
-        return re.findall(r'(?m)^nameserver\s+(\S+)', RESOLV_CONF.read_text(errors='replace'))
+        return re.findall(r'(?m)^nameserver\s+(\S+)', (file or RESOLV_CONF).read_text(errors='replace'))
     except OSError:  # then the machine's programs find none either
         return []

@@ -3,9 +3,10 @@
 import pytest
 
 from kclient.errors import Invalid
-from kcore.ip import family_of
+from kcore.ip import family_of, ip_range
 from kcore.meta.addresses import internal_ips
-from kubeling.testing import Cluster, UsageError
+from kubeling.cluster.settings import reach
+from kubeling.testing import Cluster, UsageError, site
 
 WEB = """
 apiVersion: v1
@@ -78,3 +79,14 @@ async def test_only_the_policy_releases_the_second_family_with_its_address_and_s
 def test_a_loopback_cluster_has_no_ipv6():
     with pytest.raises(UsageError, match='needs pod_network="private"'):
         Cluster(ip_family='dual', pod_network='loopback')
+
+
+async def test_simulated_private_addresses_avoid_what_the_machine_reaches(monkeypatch):
+    monkeypatch.setattr(reach, 'networks', lambda: [ip_range('10.0.0.0/8'), ip_range('fd00::/16')])
+    monkeypatch.setattr(site, '_free_ranges', site._free_ranges.__wrapped__)
+    settings = {'api': {'service_cidr': '172.28.0.0/16,fd77::/112'}}
+    async with Cluster(nodes=1, ip_family='dual', settings=settings) as cluster:
+        assert (await cluster.eventually('node/node-1', 'Ready'))['spec']['podCIDRs'] == [
+            '172.31.0.0/24',
+            'fd42:10:42::/64',
+        ]

@@ -40,7 +40,7 @@ from kubeling.cluster.lifecycle import launch, ports
 from kubeling.cluster.lifecycle.preparation import check_ports
 from kubeling.cluster.reports.progress import Progress
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S, seen
-from kubeling.cluster.settings import network, protection, stored
+from kubeling.cluster.settings import network, protection, reach, stored
 from kubeling.cluster.settings.components import all_components
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings, family_option
@@ -87,9 +87,11 @@ class Origin:
             ranges = override(
                 pod_range=join_ranges(index.ranges.pods), service_range=join_ranges(index.ranges.services)
             )
-            with contextlib.suppress(ClusterError):  # this machine has such a network, so the cluster takes others
-                network.chosen(Layout(self.data), ranges | settings)
-                settings = ranges | settings
+            known = reach.networks()
+            if not any(one.overlaps(other) for one in (*index.ranges.pods, *index.ranges.services) for other in known):
+                with contextlib.suppress(ClusterError):  # they do not fit the options, so the cluster takes others
+                    network.chosen(Layout(self.data), ranges | settings)
+                    settings = ranges | settings
         try:
             choice = index.choice.after(given.release)
         except BadSetting as e:

@@ -13,7 +13,7 @@ from knode.node.linux import userns
 from kubeling.cluster.lifecycle import launch, preparation
 from kubeling.cluster.machines import launch as machine_launch
 from kubeling.cluster.machines import settings
-from kubeling.cluster.settings import network, sandbox
+from kubeling.cluster.settings import reach, sandbox
 
 ENV = Env.real()
 NAMED = '--data-dir=.kubeling'
@@ -85,7 +85,9 @@ PRIVATE = '--pod-network private'
 def machine(monkeypatch):
     """The networks of a machine that allows user namespaces."""
     networks = {IPv4Network('192.168.1.0/24'): 'eth0'}
-    monkeypatch.setattr(network, 'machine_networks', lambda: networks)
+    monkeypatch.setattr(reach, 'interfaces', lambda: networks)
+    monkeypatch.setattr(reach, 'routes', list)
+    monkeypatch.setattr(reach, 'servers', list)
     monkeypatch.setattr(userns, 'best_user_id_mode', lambda: userns.UserIdMode.SINGLE)
     monkeypatch.setattr(sandbox, 'why_not_private', lambda *_: '')
     return networks

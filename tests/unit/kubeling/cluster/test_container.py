@@ -70,6 +70,7 @@ def test_the_relay_refuses_other_containers_but_not_the_engine():
 def test_a_request_arrives_as_it_was_sent(tmp_path):
     request = StartRequest(override(nodes=1, published=('80:80',), registry=False), tmp_path / 'saved', trust=True)
     assert StartRequest.parse(request.dump()) == request
+    assert StartRequest.parse(StartRequest(override(), reached=('10.0.0.0/8',)).dump()).reached == ('10.0.0.0/8',)
 
 
 def test_the_image_of_an_installed_wheel_has_its_code_and_its_dependencies(tmp_path, monkeypatch):

@@ -15,7 +15,6 @@ from kubeling.cluster.settings.overrides import override, with_user_defaults
 from tests.support.kubeling.cluster.directories import ENV, machine
 
 __all__ = ['machine']
-OVERLAP = "this machine's networks overlap the usual private ranges"
 
 
 @pytest.fixture(autouse=True)
@@ -32,18 +31,10 @@ def test_only_real_nodes_on_linux_get_private_addresses_unasked(monkeypatch, giv
     assert network.with_default(override(**given), ClusterSettings()).values.is_private is is_private
 
 
-@pytest.mark.parametrize(
-    ('taken', 'refusal', 'why'),
-    [
-        (['10.0.0.0/8'], '', ''),
-        (['10.0.0.0/8', '172.28.1.0/24'], '', OVERLAP),
-        (['10.0.0.0/8', '172.29.1.0/24'], '', OVERLAP),
-        ([], 'no namespaces', 'no namespaces'),
-    ],
-)
-def test_private_addresses_need_free_ranges_and_the_kernels_consent(machine, monkeypatch, taken, refusal, why):
-    machine |= dict.fromkeys(map(IPv4Network, taken), 'vpn0')
-    monkeypatch.setattr(sandbox, 'why_not_private', lambda *_: refusal)
+@pytest.mark.parametrize('why', ['', 'no namespaces'])
+def test_private_addresses_need_only_the_kernels_consent(machine, monkeypatch, why):
+    machine |= dict.fromkeys(map(IPv4Network, ['10.0.0.0/8', '172.28.1.0/24', '172.29.1.0/24']), 'vpn0')
+    monkeypatch.setattr(sandbox, 'why_not_private', lambda *_: why)
     assert obstacle(ClusterSettings()) == why
     assert network.with_default(override(), ClusterSettings()).values.is_private == (not why)
 

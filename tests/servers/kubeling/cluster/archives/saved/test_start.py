@@ -82,8 +82,8 @@ def test_a_private_cluster_keeps_its_ranges_unless_the_machine_has_such_a_networ
     (craft := Craft()).index['settings']['pod_network'] = 'private'
     craft.index['ranges'] |= {'pods': '10.7.0.0/16', 'services': '10.8.0.0/16'}
     path = craft.write(tmp_path / 'x.kubeling')
-    for taken, expected in (({}, '10.8.0.0/16'), ({IPv4Network('10.8.1.0/24'): 'eth0'}, None)):
-        monkeypatch.setattr('kubeling.cluster.settings.network.machine_networks', lambda taken=taken: taken)
+    for taken, expected in (('10.9.0.0/16', '10.8.0.0/16'), ('10.8.1.0/24', None), ('10.7.1.0/24', None)):
+        monkeypatch.setattr('kubeling.cluster.settings.reach.routes', lambda taken=taken: [IPv4Network(taken)])
         assert options(path, tmp_path).by_name.get('service_range') == expected
 
 
