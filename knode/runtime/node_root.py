@@ -144,6 +144,8 @@ class NodeRoot:
         self.used = asyncio.Event()
         """Set when the directory exists."""
         self._mounts = [nodemounts.parse(text) for text in config.node_mounts]
+        self._own = [mount.node for mount in self._mounts if mount.machine != mount.node]
+        """The paths at which a `--mount` shows something else than the machine has there."""
         self._config = config
         self._env = env
         self._ask = ask
@@ -170,7 +172,7 @@ class NodeRoot:
 
     def container_mounts(self, mount: Mount, path: str) -> list[Mount]:
         """The mounts that show a container this path of the node as `mount` asks. Raises OSError."""
-        taken = {*self._failed, *(one.node for one in self._mounts if one.machine != one.node)}
+        taken = {*self._failed, *self._own}
         replaced = tuple(top for top in OF_KERNEL if top in taken)
         return [replace(mount, source=path, within=str(self.directory), replaced=replaced)]
 
@@ -181,12 +183,16 @@ class NodeRoot:
 
     @contextlib.asynccontextmanager
     async def open(self, path: str, missing: CreateIfMissing = '') -> AsyncIterator[OpenedPath]:
-        """Open a path of the node. missing: what to create if it does not exist. Raises OSError, ShimError."""
+        """Open a path of the node. Raises OSError, ShimError.
+
+        missing:  what to create if it does not exist. `knode.runtime.shim.kernel_paths` says where that is refused.
+        """
         await self.prepare()
         for target, problem in self._failed.items():
             if Path(path).is_relative_to(target):
                 raise OSError(errno.EIO, problem, path)
-        async with self._run({'open': path, 'missing': missing}) as answer:
+        own = [target for target in self._own if target not in self._failed]
+        async with self._run({'open': path, 'missing': missing, 'own': own}) as answer:
             fd = os.open(f'/proc/{answer["pid"]}/fd/{answer["fd"]}', os.O_PATH | os.O_CLOEXEC)
         try:
             yield OpenedPath(fd, answer['path'])
@@ -307,4 +313,4 @@ class NodeRoot:
             (str(self._logs / 'containers'), '/var/log/containers', False),
             *(tuple(mount) for mount in sorted(self._mounts, key=lambda mount: len(mount.node))),
         ]
-        return {'links': LINKS, 'directories': DIRECTORIES, 'mounts': mounts, 'ipc': str(self.ipc)}
+        return {'links': LINKS, 'directories': DIRECTORIES, 'mounts': mounts, 'own': self._own, 'ipc': str(self.ipc)}

@@ -17,6 +17,7 @@ from kcore import presence
 from knode.node.linux.walk import LINKS_MAX
 from knode.runtime.driver import Mount
 from knode.runtime.node_root import CreateIfMissing, NodeRoot, OpenedPath
+from knode.runtime.shim import kernel_paths
 from knode.runtime.tracer.filesystem import stored
 
 TOP = Path('/')
@@ -156,6 +157,7 @@ class TracedNodeRoot(NodeRoot):
         found = self._locate(resolved)
         if not missing or os.path.exists(found.source):
             return resolved
+        kernel_paths.check_new(str(resolved), self._own)
         if found.read_only:
             raise OSError(errno.EROFS, os.strerror(errno.EROFS), path)
         source = Path(found.source)

@@ -12,12 +12,12 @@ import errno
 import os
 import stat
 import sys
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from knode.node.linux import kernel
 from knode.node.linux.kernel import MS_BIND, MS_NODEV, MS_NOSUID, MS_RDONLY, MS_REC, MS_SHARED, MS_SLAVE
-from knode.runtime.shim import pod_volumes, single_user
+from knode.runtime.shim import kernel_paths, pod_volumes, single_user
 from knode.runtime.shim.contract import NODE_ROOT_FD, OF_KERNEL, SHM
 from knode.runtime.shim.mounts import UNDER, cover, detach_all, open_within
 from knode.runtime.tracer.filesystem import stored
@@ -61,10 +61,12 @@ def run(operation: Mapping[str, Any], namespace: int) -> dict[str, Any]:
                 with contextlib.suppress(FileNotFoundError):
                     os.rmdir(os.path.realpath(path))
             return {}
-        is_new = not os.path.exists(operation['open'])
-        path = _make(operation['open'], operation['missing'])
-        if is_new and has_notes and operation['missing']:
-            stored.give_to_root(path)
+        path = _make(operation['open'], '')
+        if operation['missing'] and not os.path.exists(path):
+            kernel_paths.check_new(path, operation['own'])
+            _make(path, operation['missing'])
+            if has_notes:
+                stored.give_to_root(path)
         return {'pid': os.getpid(), 'fd': open_within('/', path), 'path': path}
     except OSError as e:
         return {'errno': e.errno or errno.EIO, 'path': e.filename}
@@ -118,7 +120,7 @@ def _populate(root: str, contents: Mapping[str, Any], namespace: int) -> dict[st
     for n, (tree, target, read_only) in enumerate(trees, 1):
         if not any(f'{target}/'.startswith(f'{later}/') for _, later, _ in trees[n:]):  # else that one covers it
             try:
-                _attach(tree, target, read_only=read_only)
+                _attach(tree, target, contents['own'], read_only=read_only)
             except OSError as e:
                 failed[target] = str(e.strerror)
     kernel.mount('none', '/', flags=MS_REC | MS_SHARED)
@@ -154,10 +156,10 @@ def _entered(namespace: int) -> bool:
     return False
 
 
-def _attach(tree: int, target: str, *, read_only: bool) -> None:
+def _attach(tree: int, target: str, own: Collection[str], *, read_only: bool) -> None:
     source = os.fstat(tree)
     is_directory = stat.S_ISDIR(source.st_mode)
-    target = _make_mount_point(target, 'directory' if is_directory else 'file')
+    target = _make_mount_point(target, 'directory' if is_directory else 'file', own)
     if os.path.isdir(target) != is_directory:
         raise OSError(errno.ENOTDIR, 'a file and a directory cannot cover each other')
     shown = f'{target}/{UNDER}' if _is_covered(target) else target
@@ -167,15 +169,15 @@ def _attach(tree: int, target: str, *, read_only: bool) -> None:
         kernel.attach_tree(kernel.restrict(tree, MS_RDONLY, recursive=True) if read_only else tree, target)
 
 
-def _make_mount_point(target: str, missing: str) -> str:
-    """Like `_make`. A directory of the machine that cannot be written is first covered by a copy of its entries."""
+def _make_mount_point(target: str, missing: str, own: Collection[str]) -> str:
+    """Like `_make`. A directory of the machine that may not be written is first covered by a copy of its entries."""
     target = there = os.path.realpath(target)
     while not os.path.lexists(there):
         there = os.path.dirname(there)
     if there == target:
         return target
     with contextlib.ExitStack() as stack:
-        if os.path.isdir(there) and not os.access(there, os.W_OK):
+        if os.path.isdir(there) and (kernel_paths.is_of_machine(there, own) or not os.access(there, os.W_OK)):
             if not _is_covered(there):
                 cover(there, '')
             kernel.set_read_only(there, value=False, recursive=False)

@@ -35,6 +35,8 @@ HOST_KINDS: Mapping[str, tuple[Callable[[int], bool], str]] = {
 }
 """For each `hostPath.type`: the test of the file's mode, and the words for that kind of file."""
 CREATED: Mapping[str, CreateIfMissing] = {'': 'directory', 'DirectoryOrCreate': 'directory', 'FileOrCreate': 'file'}
+NEW_IN_DEV = '/run/.new'
+"""The directory of a private node that gets the new paths below /dev, because the node's /dev is the machine's."""
 REFUSED = (
     "A hostPath is a path of the machine, used with the agent's permissions. Prepare it there, "
     'use a PersistentVolumeClaim, or give each node a root directory of its own with --pod-network private'
@@ -123,6 +125,11 @@ async def _of_node(root: Root, path: str, kind: str) -> Path:
         if kind not in CREATED:
             _check(path, kind, 0, f'. {MISSING}')
         raise
+    except PermissionError as e:
+        if e.errno != errno.EPERM or not str(e.filename).startswith('/dev/'):
+            raise
+        await _of_node(root, NEW_IN_DEV + os.path.dirname(e.filename), 'DirectoryOrCreate')
+        return await _of_node(root, NEW_IN_DEV + e.filename, kind)
     return root.outside(found.path)
 
 

@@ -12,11 +12,13 @@ from knode.runtime import node_root
 from knode.runtime.zygote import Zygote
 
 pytestmark = pytest.mark.needs('userns')
+NEW = 'of-a-kubeling-test'
 
 
 @pytest.fixture
-async def root(env, tmp_path):
-    for name in ('src', 'logs/pods', 'logs/containers'):
+async def root(env, tmp_path, request):
+    """Its parameter is one more mount, with `{}` for the test's directory."""
+    for name in ('src', 'devices', 'logs/pods', 'logs/containers'):
         (tmp_path / name).mkdir(parents=True)
     (tmp_path / 'corp.crt').write_text('corp')
     mounts = (
@@ -26,6 +28,7 @@ async def root(env, tmp_path):
         f'{tmp_path}/corp.crt:/src/one',
         f'{tmp_path}/corp.crt:/src/two',
         f'{tmp_path}/src:/etc/passwd',
+        *getattr(request, 'param', '').format(tmp_path).split(),
     )
     config = NodeConfig(
         name='n', kubeconfig='/dev/null', data_dir=tmp_path / 'node', pod_network='private', node_mounts=mounts
@@ -53,3 +56,22 @@ async def test_a_mount_that_cannot_work_fails_alone_and_is_named(root, tmp_path)
     await root.make_directory('/var/lib/other')
     with pytest.raises(OSError, match=f'the mount of {tmp_path}/src at /etc/passwd has failed'):
         await root.make_directory('/etc/passwd/below')
+
+
+@pytest.mark.parametrize('missing', ['directory', 'file'])
+@pytest.mark.parametrize('top', ['/dev', '/sys'])
+async def test_nothing_is_created_in_the_machines_directories_of_the_kernel(root, top, missing):
+    await root.make_directory('/mnt')
+    root.outside('/mnt/link').symlink_to(top)
+    for path in (f'{top}/{NEW}', f'/mnt/link/{NEW}'):
+        with pytest.raises(PermissionError, match=f"not permitted: '{top}/{NEW}'"):
+            await root.open(path, missing).__aenter__()
+    assert not os.path.lexists(f'{top}/{NEW}')
+
+
+@pytest.mark.parametrize('root', [f'{{}}/devices:/dev/{NEW}-mount'], indirect=True)
+async def test_a_mount_at_a_new_path_of_dev_leaves_the_machines_alone_and_can_be_written(root, tmp_path):
+    for path in (f'/dev/{NEW}-mount/made', '/dev/shm/made'):
+        await root.make_directory(path)
+    assert os.listdir(tmp_path / 'devices') == ['made']
+    assert not os.path.lexists(f'/dev/{NEW}-mount')

@@ -381,3 +381,27 @@ async def test_a_pod_hears_how_to_get_the_files_that_the_machine_has_at_its_new_
     assert await site.start('a/node-1', source=source) == site.in_root('a/node-1', path)
     [warning] = site.events
     assert f'although the machine has files there. `kctl cluster restart --mount {path}:{path}`' in warning
+
+
+@pytest.mark.parametrize(('kind', 'is_kind'), [('', Path.is_dir), ('FileOrCreate', Path.is_file)])
+async def test_a_new_host_path_below_dev_is_the_nodes_own_and_one_below_sys_is_refused(site, kind, is_kind):
+    source = {'hostPath': {'path': '/dev/of-a-kubeling-test', 'type': kind}}
+    first, second = [await site.start('a/node-1', source=source) for _ in range(2)]
+    assert first == second == site.in_root('a/node-1', '/run/.new/dev/of-a-kubeling-test')
+    assert is_kind(first)
+    assert not os.path.lexists('/dev/of-a-kubeling-test')
+    with pytest.raises(VolumeError, match='not permitted'):
+        await site.start('a/node-1', source={'hostPath': {'path': '/sys/of-a-kubeling-test', 'type': kind}})
+
+
+async def test_a_volume_that_is_created_again_is_found_on_its_machine_and_its_record_can_be_put_back(site):
+    await site.volume()
+    first = fill(await site.start('a/node-1'))
+    await site.volume('again')
+    assert (await site.start('a/node-2', 'again'), await site.holder('again')) == (first, 'a/node-1')
+    await site.annotate(None)
+    assert list((await site.start('b/node-1')).iterdir()) == []
+    await site.annotate('a/node-1')
+    assert await site.start('a/node-2') == first
+    with pytest.raises(VolumeError, match='they are on the machine with the volume store a'):
+        await site.start('b/node-1')
