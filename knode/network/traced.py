@@ -21,7 +21,7 @@ from knode.node.config import NodeConfig
 from knode.node.linux import loopback
 from knode.node.linux.loopback import AddressMap, AddressMarks, Endpoint
 from knode.node.linux.permits import API_CLIENT
-from knode.node.linux.policies import UNLISTED_BACKENDS, TracedPolicies, relayed_link
+from knode.node.linux.policies import UNLISTED_BACKENDS, TracedPolicies, masquerade_link, relayed_link
 
 log = structlog.get_logger('knode.network')
 
@@ -75,8 +75,9 @@ class RouteLinks:
         self.folder = folder
         self._written: dict[str, str] = {}
 
-    def set(self, frontend: Endpoint, backends: Sequence[Endpoint]) -> None:
+    def set(self, frontend: Endpoint, backends: Sequence[Endpoint], *, masquerades: bool = False) -> None:
         """Publish the backends of a direct TCP frontend. With none or too many, pods connect to the agent."""
+        self._link(masquerade_link(frontend), 'yes' if backends and masquerades else '')
         self._link(join_address(*frontend), _listed(backends) if len(backends) <= BACKENDS_MAX else '')
 
     def set_relayed(self, protocol: str, frontend: Endpoint, backends: Sequence[Endpoint]) -> None:

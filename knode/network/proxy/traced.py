@@ -84,7 +84,7 @@ def publish_route(network: TracedNetwork, work: Work, frontend: Frontend, route:
     peers = [egress_peer(frontend, backend, network.cluster_dns) for backend in backends]
     network.routes.set_relayed(frontend.protocol, address, peers)
     if frontend.protocol == 'TCP':
-        network.routes.set(address, peers if is_direct else ())
+        network.routes.set(address, peers if is_direct else (), masquerades=bool(route and route.target.masquerades))
 
 
 def with_warnings(network: TracedNetwork, cluster_ip: str | None, plan: Plan) -> Plan:

@@ -12,13 +12,14 @@ from kcore.env import Env
 from kcore.env.openfiles import raise_open_files
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
 from kcore.shares import Shares
+from knode.network.netns.aliases import Masqueraded
 from knode.network.netns.networks import NO_CLIENT, PodNetworks
 from knode.network.proxy.listeners import Listeners
 from knode.network.proxy.model import Address, Backend, Target
 from knode.network.proxy.remote import Nowhere, Remote
 from knode.network.proxy.sockets import Then, abort, for_pods, from_source, reaches_wildcard, socket_for_backend
 from knode.network.traced import TracedNetwork, real_endpoint
-from knode.node.linux.loopback import POD_OCTET, owner_of
+from knode.node.linux.loopback import POD_OCTET, UNKNOWN_CLIENT, owner_of
 
 CONNECTIONS_MAX = 4_000
 """Connections through one agent, of two descriptors each. Clients share them fairly."""
@@ -116,7 +117,8 @@ class Work:
             client = on_machine(client, self.node.pods)
         try:
             if self.traced is not None:
-                client = self.traced.map.real(client)
+                is_masqueraded = isinstance(client, Masqueraded) and self._is_traced(ip)
+                client = UNKNOWN_CLIENT if is_masqueraded else self.traced.map.real(client)
             may_be_shared = self.address and ip.startswith(IPV4_LOOPBACK_PREFIX) and not self._is_traced(ip)
             wildcard = may_be_shared and reaches_wildcard(kind, server)
             sock = from_source(kind, self.address) if wildcard else socket_for_backend(kind, client, ip)

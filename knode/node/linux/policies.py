@@ -34,6 +34,11 @@ def relayed_link(protocol: str, frontend: Endpoint) -> str:
     return f'{frontend[0]}:{frontend[1]}-{protocol}'
 
 
+def masquerade_link(frontend: Endpoint) -> str:
+    """The name of the link which says that the backends of a direct frontend see the node in their client's place."""
+    return f'{frontend[0]}:{frontend[1]}-masqueraded'
+
+
 class TracedPolicies:
     """Answers from the files of one folder. All addresses are those that the cluster shows."""
 

@@ -44,8 +44,7 @@ async def test_pods_have_private_addresses_and_take_no_port_of_the_machine(priva
     targets = f'{status["podIP"]}:80', f'plain:{port}', f'{node}:30080', f'{node}:18090', f'{entry["ip"]}:81'
     answers = await from_pod(pods, 'client', *targets, nodeName='node-2')
     client = (await pods.until('client', bool))['status']['podIP']
-    outside = client if pods.is_traced else node
-    assert answers == [f'web {seen}' for seen in (client, client, outside, client, outside)]
+    assert answers == [f'web {seen}' for seen in (client, client, node, client, node)]
     if TRACED_ROW_START in pods.machine.printed:  # its sockets are the machine's
         return
     for free in (port, 18090):

@@ -13,7 +13,7 @@ from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, IPV6, Family, family_of
 from kcore.tracing.answers import PROCEED, RESTART_CALL, Answer, InjectedCall, PrecededCall
 from kcore.tracing.system import failure
 from knode.node.linux import sockaddr
-from knode.node.linux.loopback import Endpoint
+from knode.node.linux.loopback import UNKNOWN_CLIENT, Endpoint
 from knode.runtime.tracer.sockets import seals
 from knode.runtime.tracer.sockets.addresses import ANY, WILDCARDS, PodView, localhost_for
 from knode.runtime.tracer.sockets.known import (
@@ -108,6 +108,7 @@ class Connections:
 
     def destination(self, sock: Socket, dialled: Endpoint) -> Endpoint | None:
         """The real endpoint for one that a socket addresses; None if it is outside the cluster. Raises OSError."""
+        sock.is_masqueraded = False
         if not sock.has_ports:
             host, port = dialled
             return (self.view.map.real(host), port) if family_of(host) is IPV4 else dialled
@@ -119,6 +120,9 @@ class Connections:
         real = self.view.destination(sock.kind, server)
         if real and _is_outer(real) and (sock.port or sock.kind != socket.SOCK_STREAM):  # it has a loopback address
             return self.relays.to(sock.kind, real)
+        sock.is_masqueraded = self.router.masquerades(dialled, server)
+        if real and sock.is_masqueraded and sock.port:  # it has the pod's address already
+            return self.relays.to(sock.kind, real, UNKNOWN_CLIENT)
         return real
 
     def _way_once_allowed(self, kind: int, dialled: Endpoint) -> tuple[str, Endpoint] | None:
@@ -127,7 +131,8 @@ class Connections:
         if server is None:
             return None
         real = self.view.destination(kind, server)
-        return (self.view.real, real) if real and not _is_outer(real) else ('', real or server)
+        source = UNKNOWN_CLIENT if self.router.masquerades(dialled, server) else self.view.real
+        return (source, real) if real and not _is_outer(real) else ('', real or server)
 
     def bind(self, thread: PodThread) -> Answer:
         found = read_address(thread, thread.arguments[1], thread.integer(2))
@@ -245,7 +250,7 @@ class Connections:
         They first give it the pod's address, because the kernel would choose 127.0.0.1. A bound socket refuses that.
         """
         real = sockaddr.encode(family, server)
-        client = self.view.source_for(host)
+        client = UNKNOWN_CLIENT if sock.is_masqueraded else self.view.source_for(host)
         source = sockaddr.encode(sock.family, (client, 0))
         true_at = thread.put(INT.pack(1) + source + real)  # in one write, because each is slow
         source_at = true_at + INT.size

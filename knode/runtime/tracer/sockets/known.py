@@ -93,7 +93,19 @@ def descriptors_of(pod: Pod) -> Iterator[tuple[bytes, PodThread]]:
 class Socket:
     """One socket of the pod."""
 
-    __slots__ = ('bound', 'dialled', 'family', 'heard', 'is_sealed', 'kind', 'port', 'real', 'receivers', 'senders')
+    __slots__ = (
+        'bound',
+        'dialled',
+        'family',
+        'heard',
+        'is_masqueraded',
+        'is_sealed',
+        'kind',
+        'port',
+        'real',
+        'receivers',
+        'senders',
+    )
 
     def __init__(self, family: Family, kind: int) -> None:
         self.family = family
@@ -103,6 +115,8 @@ class Socket:
         """The real endpoint, unless only connect(2) has given it one."""
         self.is_sealed = False
         """Whether a UDP socket gives its peer's seal to all that it sends."""
+        self.is_masqueraded = False
+        """Whether the server of a TCP socket is to see the node in the place of the pod."""
         self.port = 0
         """The port to which the pod has bound it, as the pod sees that."""
         self.heard: Recent[Endpoint, float] | None = None

@@ -1,9 +1,10 @@
 """Carries the traffic that a pod's sockets cannot exchange with their servers directly.
 
-Such a socket talks to a port of the tracer instead, whose threads pass the data on. There are two cases:
+Such a socket talks to a port of the tracer instead, whose threads pass the data on. There are three cases:
 
 - It is bound, and its server is outside the cluster. It really has a loopback address, from which the kernel routes
   nothing off the machine. A socket that connects without binding needs no relay.
+- It is bound, and its server is not to see the pod's address.
 - A NetworkPolicy denies the traffic. The port then drops it, until the policies allow it. That is common, because a
   selector admits a new pod only a moment after its start.
 """
@@ -65,15 +66,15 @@ class Relays:
         self._datagrams: dict[Hashable, socket.socket] = {}
         self._barriers: dict[Endpoint | None, _Barrier] = {}
 
-    def to(self, kind: int, server: Endpoint) -> Endpoint:
-        """A real endpoint that leads to the server; over TCP, for one connection. Raises OSError."""
+    def to(self, kind: int, server: Endpoint, source: str = '') -> Endpoint:
+        """A real endpoint that leads to the server; over TCP, for one connection from `source`. Raises OSError."""
         if kind == socket.SOCK_STREAM or server not in self._datagrams:
             _connected('', server).close()  # fails at once if the machine has no route
         if kind == socket.SOCK_DGRAM:
             return self._datagram_port(server, lambda: ('', server))
         listener = socket.create_server((self._address, 0))
         port = listener.getsockname()[1]
-        _start(_carry_first_client, listener, server)
+        _start(_carry_first_client, listener, source, server)
         return self._address, port
 
     def withhold(self, kind: int, dialled: Endpoint, find_way: FindWay) -> Endpoint:
@@ -173,14 +174,14 @@ def _connected(source: str, server: Endpoint) -> socket.socket:
     return sock
 
 
-def _carry_first_client(listener: socket.socket, server: Endpoint) -> None:
+def _carry_first_client(listener: socket.socket, source: str, server: Endpoint) -> None:
     with listener:
         listener.settimeout(ACCEPT_S)
         try:
             client, _ = listener.accept()
         except OSError:  # the pod's connect has failed, and has told it so
             return
-    _carry_connection(client, '', server)
+    _carry_connection(client, source, server)
 
 
 def _carry_connection(client: socket.socket, source: str, server: Endpoint) -> None:

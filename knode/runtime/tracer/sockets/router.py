@@ -8,7 +8,7 @@ import socket
 
 from kcore.ip import IPV6, family_of, join_address, split_address
 from knode.node.linux.loopback import POD_OCTET, UNKNOWN_CLIENT, Endpoint, owner_of
-from knode.node.linux.policies import PROTOCOL_NAMES, UNLISTED_BACKENDS, TracedPolicies, relayed_link
+from knode.node.linux.policies import PROTOCOL_NAMES, UNLISTED_BACKENDS, TracedPolicies, masquerade_link, relayed_link
 from knode.runtime.tracer.sockets.addresses import PodView, localhost_for
 
 
@@ -37,6 +37,12 @@ class Router:
         candidates = map(split_address, relayed) if relayed else [server]
         return server if any(self._allows(protocol, candidate) for candidate in candidates) else None
 
+    def masquerades(self, dialled: Endpoint, server: Endpoint) -> bool:
+        """Whether a server that `server_for` has chosen is to see the node. The agent does that for what it relays."""
+        return server != dialled and os.access(
+            f'{self._routes}/{masquerade_link(dialled)}', os.F_OK, follow_symlinks=False
+        )
+
     def _is_pod(self, host: str) -> bool:
         """Whether an address is a pod's, and so no frontend's. The first address of a podCIDR is the node's."""
         return owner_of(self._view.map.real(host)) == POD_OCTET and not host.endswith('.1')
@@ -58,8 +64,6 @@ class Router:
     def admits(self, kind: int, real: str, port: int) -> bool:
         """Whether the pod's ingress rules allow a client at one of its ports. real: the client's real address."""
         view = self._view
-        if (
-            real in view.localhosts.values() or real == UNKNOWN_CLIENT
-        ):  # the agent has checked the latter's true address
+        if real in view.localhosts.values() or real == UNKNOWN_CLIENT:  # whoever dials has checked the true address
             return True
         return self._policies.let_in(view.map.shown(real), PROTOCOL_NAMES[kind], (view.address, port))

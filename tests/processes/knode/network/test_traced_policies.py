@@ -14,7 +14,7 @@ from knode.network.policy.saved import PolicyFiles
 from knode.node.linux.loopback import AddressMarks
 from knode.node.linux.permits import EGRESS, Permit
 from knode.node.linux.policies import file_name
-from tests.support.knode.network.traced_hosts import POD, SERVER, Hosts
+from tests.support.knode.network.traced_hosts import CLIENT, POD, SERVER, Hosts
 from tests.support.knode.network.two_hosts import FAR, MACHINE
 
 pytestmark = pytest.mark.needs('userns', 'busybox')
@@ -127,3 +127,21 @@ async def test_the_ingress_gets_no_answer_from_a_pod_until_that_admits_it(tmp_pa
         await files.update({}, {})
         with await dialling as sock:
             assert sock.getpeername() == server
+
+
+async def test_a_server_sees_its_node_for_a_masqueraded_client_whose_own_address_is_judged(hosts):
+    frontend = '10.96.0.9', 8080
+    assert hosts.pod(SERVER, address=OTHER, gateway='10.244.1.1').stdout.readline() == 'listening\n'
+    hosts.routes.set(frontend, [(OTHER, 8080)], masquerades=True)
+    await files_of(hosts).update({OTHER: NOTHING}, {})
+    pod = hosts.pod(f'servers = {[(OTHER, 8080), frontend]}{WAITING}')
+    assert pod.stdout.readline() == SILENCE
+    client = int(IPV4.address(POD))
+    await files_of(hosts).update({OTHER: frozenset({Permit(((client, client),))})}, {})
+    assert pod.communicate('\n')[0].splitlines() == [POD, POD, '10.244.1.1']
+    streams = (
+        f'server = {frontend}' + CLIENT.replace('SOCK_STREAM, SOCK_DGRAM', 'SOCK_STREAM,').partition('\nsock =')[0]
+    )
+    assert hosts.output(streams) == [f'10.244.1.1 10.96.0.9 8080 {POD}'] * 2
+    hosts.routes.set(frontend, [(OTHER, 8080)])
+    assert hosts.output(streams) == [f'{POD} 10.96.0.9 8080 {POD}'] * 2

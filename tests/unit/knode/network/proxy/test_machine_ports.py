@@ -5,21 +5,26 @@ import contextlib
 import errno
 import os
 import socket
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
 from kcore.ports import bind_error, spare_address
+from knode.network.netns.aliases import Masqueraded
 from knode.network.proxy import sockets
 from knode.network.proxy.dial import Dial
-from knode.network.proxy.model import NOTHING, Backend, Frontend, Plan
+from knode.network.proxy.model import NOTHING, Backend, Frontend, Plan, Target
 from knode.network.proxy.ports import Ports
+from knode.network.proxy.route import Route
+from knode.network.proxy.traced import publish_route
 from knode.network.proxy.udp import Flow
 from knode.network.proxy.work import Work
 from knode.network.traced import TracedNetwork
 from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.linux import loopback
+from knode.node.linux.policies import masquerade_link
 from tests.support.ports import free_port, free_ports
 
 TCP = socket.SOCK_STREAM
@@ -224,3 +229,22 @@ async def test_a_node_of_a_local_cluster_keeps_the_address_of_a_free_port_and_th
     work.toward(TCP, CLIENT, (POD, taken), made.append)  # a node of a local cluster has no other address to show
     with made[0] as unconnected:
         assert unconnected.getsockname()[0] == CLIENT
+
+
+@pytest.mark.parametrize('kind', [socket.SOCK_STREAM, socket.SOCK_DGRAM])
+async def test_a_traced_pod_is_not_dialled_from_the_address_of_a_masqueraded_client(work_of, stack, kind):
+    work = work_of('traced')
+    made = []
+    for client, ip in ((Masqueraded(CLIENT), POD), (CLIENT, POD), (Masqueraded(CLIENT), OTHER_POD)):
+        work.toward(kind, client, (ip, 80), made.append)
+    assert [stack.enter_context(sock).getsockname()[0] for sock in made] == [loopback.UNKNOWN_CLIENT, CLIENT, CLIENT]
+
+
+async def test_tracers_learn_which_direct_frontends_masquerade(work_of):
+    work = work_of('traced')
+    frontend = Frontend('TCP', NODE, 30080)
+    link = work.traced.routes.folder / masquerade_link((NODE, 30080))
+    target = Target('s', 's', (Backend(POD, 80),), masquerades=True)
+    for changes, is_marked in (({}, True), ({'affinity_s': 5}, False), ({}, True), ({'masquerades': False}, False)):
+        publish_route(work.traced, work, frontend, Route(replace(target, **changes), None))
+        assert link.is_symlink() is is_marked, changes
