@@ -132,6 +132,9 @@ class ApiConfig(Config):
         (), description='Admission plugins to enable in addition to the defaults.'
     )
     disable_admission_plugins: tuple[str, ...] = Field((), description='Default admission plugins to disable.')
+    require_default_account: bool = Field(
+        True, description="Refuse a pod if its namespace's default ServiceAccount is missing. A controller makes that."
+    )
     admission_control_config_file: Path | None = Field(
         None,
         description="AdmissionConfiguration (YAML): Pod Security's defaults, directories of webhooks and policies.",

@@ -212,6 +212,7 @@ class ApiServer(Services):
             mutable_definitions=self._paced((CRD_PREFIX,), MUTATED_KIND, ticks=True),
             pod_security=self.pod_security,
             pace=config.pace,
+            requires_default_account=config.require_default_account,
         )
         switches = PluginSwitches(
             config.enable_admission_plugins,

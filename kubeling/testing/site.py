@@ -148,6 +148,7 @@ class Site:
             token_auth_file=self._pki / 'tokens',
             kubernetes_version=release,
             gap_dir=self.folder / 'api-1',
+            require_default_account=self.manager_config().wants('serviceaccount'),
         )
 
     def manager_config(self) -> ControlConfig:

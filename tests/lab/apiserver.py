@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 import ssl
 import subprocess
 import sys
@@ -98,8 +99,9 @@ def serving(
     cert, key = authority.ensure(Leaf('apiserver', 'kube-apiserver', serves=('127.0.0.1', 'localhost')))
     argv = [sys.executable, '-m', module, '--listen', '127.0.0.1:0', '--storage', storage, '--tls-cert', str(cert)]
     argv += ['--tls-key', str(key), '--client-ca', str(authority.file), *flags]
+    variables = os.environ | {'KAPI_REQUIRE_DEFAULT_ACCOUNT': 'false'}  # an older checkout would refuse the flag
     began = time.perf_counter()
-    with subprocess.Popen(argv, cwd=checkout, stderr=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen(argv, cwd=checkout, env=variables, stderr=subprocess.PIPE, text=True) as process:
         assert process.stderr is not None
         line = next((line for line in process.stderr if '"serving"' in line), '')
         took = time.perf_counter() - began

@@ -90,6 +90,7 @@ class Needs:
     """The source of the CRDs whose objects mutating policies can change."""
     pod_security: PodSecuritySettings
     pace: PaceName
+    requires_default_account: bool
 
 
 def chain(needs: Needs, switches: PluginSwitches) -> AdmissionChain:
@@ -106,7 +107,7 @@ def chain(needs: Needs, switches: PluginSwitches) -> AdmissionChain:
                 DeviceTaintTimes(needs.env),
                 DeviceRights(cache, authz, needs.gates),
                 LimitRanger(cache),
-                ServiceAccount(cache, needs.env),
+                ServiceAccount(cache, needs.env, requires_default=needs.requires_default_account),
                 TokenSecret(cache, needs.tokens),
                 NodeRestriction(cache, authz, needs.gates),
                 TaintNodesByCondition(),

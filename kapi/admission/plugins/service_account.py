@@ -2,7 +2,6 @@
 
 The token is a projected volume at the place where in-cluster clients look, unless the pod (first) or the account says
 no. A controller makes the `default` account a moment after its namespace, so a pod waits for that one.
-Differs from upstream: an API server that has no such controller does without; see docs/reference/divergences.md.
 Source: plugin/pkg/admission/serviceaccount/admission.go.
 """
 
@@ -56,9 +55,10 @@ class ServiceAccount(Plugin):
     subresources = frozenset({'', 'ephemeralcontainers'})
     keeps_defaults = True
 
-    def __init__(self, cache: Cache, env: Env) -> None:
+    def __init__(self, cache: Cache, env: Env, *, requires_default: bool) -> None:
         self._cache = cache
         self._env = env
+        self._requires_default = requires_default
 
     def handles(self, phase: Phase, a: Attributes) -> Handling:
         """The plugin skips updates, except that it validates those that add ephemeral containers."""
@@ -95,14 +95,14 @@ class ServiceAccount(Plugin):
             _check_secrets(a, spec, await self._account(a, spec))
 
     async def _account(self, a: Attributes, spec: Obj) -> Obj:
-        """The pod's ServiceAccount; empty for a `default` account that no controller makes."""
+        """The pod's ServiceAccount; empty for a `default` account that is missing and not required."""
         name = spec.get('serviceAccountName')
         if not name:
             raise a.forbidden(f'no service account specified for pod {a.namespace}/{a.name}')
         key = f'{ACCOUNTS}{a.namespace}/{name}'
         account = await look_up(self._cache, key)
         if account is None and name == DEFAULT:
-            if self._cache.peek(f'{ACCOUNTS}kube-system/{DEFAULT}') is None:
+            if not self._requires_default:
                 return {}
             account = await self._awaited(key)
         if account is None:

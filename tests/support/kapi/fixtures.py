@@ -120,7 +120,12 @@ async def serving(authority: Authority, storage: Any = None, **settings: Any) ->
     env = Env.real(seed=1)
     cert, key = authority.issue('server', 'kubernetes')
     ca = authority.directory / 'ca.crt'
-    config = ApiConfig(listen='127.0.0.1:0', tls_cert=cert, tls_key=key, **{'client_ca': ca, **settings})
+    config = ApiConfig(
+        listen='127.0.0.1:0',
+        tls_cert=cert,
+        tls_key=key,
+        **{'client_ca': ca, 'require_default_account': False, **settings},
+    )
     server = ApiServer(config, env, storage or await _with_default_roles(config, env))
     await server.cache.start()
     follower = tasks.start_detached('cache', server.cache.run())
@@ -180,7 +185,8 @@ def kubeconfig(authority: Any, tmp_path_factory: pytest.TempPathFactory) -> Iter
     admin, admin_key = authority.issue('user-admin-system-masters', 'admin', 'system:masters')
     ca = authority.directory / 'ca.crt'
     command = [sys.executable, '-m', 'kapi', '--listen', '127.0.0.1:0', '--tls-cert', str(cert), '--tls-key', str(key)]
-    with subprocess.Popen([*command, '--client-ca', str(ca)], stderr=subprocess.PIPE, text=True) as process:
+    command += ['--client-ca', str(ca), '--require-default-account=false']
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
         assert process.stderr is not None
         line = next(text for text in process.stderr if '"serving"' in text)
         address = line.partition('"address": "')[2].partition('"')[0]

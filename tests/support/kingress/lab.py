@@ -159,6 +159,7 @@ class Lab:
             tls_cert=pki / 'api.crt',
             tls_key=pki / 'api.key',
             addons=True,
+            require_default_account=False,
             client_ca=pki / 'ca.crt',
             service_cidr=f'{NET}.128/26',
         )

@@ -68,6 +68,7 @@ class World:
             'kapi',
             *('--listen', f'127.0.0.1:{self.port}'),
             *('--storage', 'memory://'),
+            '--require-default-account=false',
             *('--tls-cert', f'{certs}/kapi.crt'),
             *('--tls-key', f'{certs}/kapi.key'),
             *('--client-ca', f'{certs}/ca.crt'),

@@ -92,6 +92,7 @@ class Site:
             tls_key=unused,
             client_ca=self.ca,
             token_auth_file=unused,
+            require_default_account=False,
             **{'history_dir': self.folder / name, 'encryption_key_file': self.folder / 'keys', **settings},
         )
         server = Server(f'http://{name}:{port}', http.session(self.env, headers=user('alice') | {'User-Agent': 'app'}))

@@ -32,7 +32,12 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     admin = authority.ensure(Leaf('admin', 'kubernetes-admin', ('system:masters',)))
     port = free_port()
     config = ApiConfig(
-        listen=f'127.0.0.1:{port}', storage='memory://', tls_cert=cert, tls_key=key, client_ca=folder / 'ca.crt'
+        listen=f'127.0.0.1:{port}',
+        storage='memory://',
+        tls_cert=cert,
+        tls_key=key,
+        client_ca=folder / 'ca.crt',
+        require_default_account=False,
     )
     path = folder / 'kubeconfig'
     pems = [env.disk.read(p) for p in admin]
