@@ -1,18 +1,20 @@
 """Follows the checked threads of a pod, and answers the notifications of those that are still root."""
 
 import contextlib
+import ctypes
 import os
 import signal
 import struct
 
 from kcore.tracing import system, tracee
 from kcore.tracing.engine import TracingEngine, kill
+from kcore.tracing.notifications import Notification
 from kcore.tracing.registers import CALL
 from kcore.tracing.stops import CallStops
+from kcore.tracing.syscalls import SYSCALL_NUMBERS
 from knode.runtime.shim.permissions import calls, ids
 from knode.runtime.shim.permissions.threads import CheckedContainer, CheckedThread, read_status
 from knode.runtime.shim.permissions.view import inspecting
-from knode.runtime.shim.single_user import Notification
 from knode.runtime.tracer.files import rights
 from knode.runtime.tracer.threads import Process
 from knode.runtime.tracer.user import User
@@ -36,6 +38,8 @@ class _Stops(CallStops[CheckedThread]):
     def at_filter(self, t: CheckedThread) -> None:
         self._count += 1
         self._engine.is_done = not self._count % _STOPS_PER_TURN
+        if self._engine.beside_untraced:
+            self._engine.forget_vanished()
         super().at_filter(t)
 
     def at_call(self, t: CheckedThread) -> None:
@@ -63,6 +67,8 @@ class CheckingEngine(TracingEngine[CheckedThread]):
 
     def __init__(self, threads: dict[int, CheckedThread]) -> None:
         super().__init__(_Stops(self), threads)
+        self.beside_untraced: set[int] = set()
+        """The first threads whose processes had other threads when they were seized."""
 
     def seize(self, t: CheckedThread) -> None:
         """Begin to trace a thread. Raises OSError."""
@@ -70,18 +76,28 @@ class CheckingEngine(TracingEngine[CheckedThread]):
             t.seize_filtered()
         self.threads[t.tid] = t
 
+    def forget_vanished(self) -> None:
+        """Forget each first thread whose id an untraced thread has taken by an exec. The kernel reports no end."""
+        for tid in [*self.beside_untraced]:
+            try:
+                os.waitid(os.P_PID, tid, os.WEXITED | os.WNOHANG | os.WNOWAIT | tracee.WALL)
+            except ChildProcessError:
+                self.beside_untraced.remove(tid)
+                self._ended(tid, 0)
+
     def answer(self, asked: Notification, container: CheckedContainer, root: User) -> None:
         """Serve a notification. root: the user with which the container has started. Raises OSError."""
+        self.forget_vanished()
         t = self.threads.get(asked.tid)
         if t is None:
             t = new_thread(asked.tid, container, root)
             t.read_user_namespace()
-        name, handler = (calls.TABLE if t.is_filtered else calls.TABLE_OF_UNTRACED)[asked.number]
+        name, handler = (calls.TABLE if t.is_filtered else calls.TABLE_OF_UNTRACED)[SYSCALL_NUMBERS[asked.call]]
         if name in calls.SWITCHES and not t.has_kernel_ids:
             self._recall(asked, t, name)
             return
         t.call = name
-        t.arguments = asked.arguments
+        t.arguments = tuple(ctypes.c_long(word).value for word in asked.arguments)  # signed, as at a stop
         try:
             if t.memory.fd < 0:
                 t.memory.open(t.tid)
@@ -92,13 +108,18 @@ class CheckingEngine(TracingEngine[CheckedThread]):
             result = handler(t)
         except OSError as e:
             result = -(e.errno or 0)
-        asked.answer(result) if isinstance(result, int) else asked.leave_to_kernel()
+        if isinstance(result, int):
+            asked.answer(max(result, 0), error=max(-result, 0))
+        else:
+            asked.leave_to_kernel()
 
     def _recall(self, asked: Notification, t: CheckedThread, name: str) -> None:
         """Have a thread make its call again and stop there, because it cannot make other calls in a notification."""
         try:
             if t.tid not in self.threads:
                 self.seize(t)
+                if t.tid == t.process.pid and system.status_field(t.tid, b'Threads') > 1:
+                    self.beside_untraced.add(t.tid)
         except PermissionError:
             if name.endswith('uid'):
                 program = read_status(t.tid)['Name']
@@ -132,6 +153,7 @@ class CheckingEngine(TracingEngine[CheckedThread]):
         return child
 
     def on_exec(self, t: CheckedThread, former_tid: int) -> None:
+        self.beside_untraced.discard(t.tid)
         t.renew()
         before = t.user
         try:

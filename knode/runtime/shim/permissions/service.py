@@ -18,6 +18,7 @@ from functools import partial
 from stat import S_IFIFO, S_IFLNK, S_IFREG, S_IMODE
 from typing import Any, NamedTuple
 
+from kcore.tracing.notifications import Notification
 from kcore.tracing.system import SO_PEERCRED
 from knode.node.linux import host, kernel, passing
 from knode.node.linux.credentials import Credentials
@@ -28,7 +29,6 @@ from knode.runtime.shim.permissions.engine import CheckingEngine, new_thread
 from knode.runtime.shim.permissions.mounts import Mounts
 from knode.runtime.shim.permissions.threads import CheckedContainer
 from knode.runtime.shim.permissions.view import inspecting
-from knode.runtime.shim.single_user import Notification
 from knode.runtime.tracer.filesystem import protections
 from knode.runtime.tracer.filesystem.layers import OwnerNote
 from knode.runtime.tracer.filesystem.streams import STREAMS

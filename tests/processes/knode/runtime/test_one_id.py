@@ -175,6 +175,23 @@ async def test_a_thread_that_switches_alone_keeps_its_user_at_an_exec(pod):
     assert await pod.python(ALONE) == ['6', 'refused']
 
 
+VANISHING = """
+import ctypes, os, threading
+def execute():
+    switched.wait()
+    os.execv('/bin/sh', ['sh', '-c', 'su app -c "stat -c %u /proc/1"; exec su app -c "id -u; touch /new"'])
+switched = threading.Event()
+threading.Thread(target=execute).start()
+ctypes.CDLL(None).syscall(105 if os.uname().machine == 'x86_64' else 146, 6)
+switched.set()
+"""
+
+
+@BESIDE_KERNEL
+async def test_a_first_thread_that_switches_alone_loses_its_user_at_the_exec_of_another(pod):
+    assert await pod.python(VANISHING) == ['0', '70', 'touch: /new: Permission denied']
+
+
 SOCKETS = f"""{OUTCOME}
 import socket, struct
 def peer(connection):
