@@ -13,7 +13,6 @@ work remembers writes that are lost. The older record says nothing about who lea
 """
 
 import asyncio
-import contextlib
 import math
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
@@ -28,7 +27,7 @@ from kcore.loggers import LibraryLogger
 from kcore.meta.gvk import LEASES
 from kcore.meta.objects import Obj, spec_of
 from kcore.meta.times import format_micro
-from kcore.tasks import causes, start_detached
+from kcore.tasks import await_cancelled, causes, start_detached
 
 log = LibraryLogger('kclient.election')
 
@@ -154,13 +153,7 @@ class _Term:
             return
         if not self.is_cancelled:
             self.task.cancel()
-        caller = asyncio.current_task()
-        assert caller is not None
-        requests = caller.cancelling()
-        with contextlib.suppress(asyncio.CancelledError):
-            await self.task
-        if caller.cancelling() > requests:
-            raise asyncio.CancelledError
+        await await_cancelled(self.task)
 
     def _watch_deadline(self) -> None:
         if (left_s := self._left_s()) > 0:

@@ -119,13 +119,18 @@ def start_detached[T](name: str, coro: Coroutine[Any, Any, T]) -> asyncio.Task[T
 
 async def stop(*tasks: asyncio.Task[Any] | None) -> None:
     """Cancel and await. Raises what a task raised other than its cancellation, and the caller's own cancellation."""
-    caller = asyncio.current_task()
-    assert caller is not None
     live = [t for t in tasks if t is not None]
-    requests = caller.cancelling()
     for t in live:
         t.cancel()
-    for t in live:
+    await await_cancelled(*live)
+
+
+async def await_cancelled(*tasks: asyncio.Task[Any]) -> None:
+    """Like `stop`, for tasks that have been cancelled. Another cancellation would cut their clean-up short."""
+    caller = asyncio.current_task()
+    assert caller is not None
+    requests = caller.cancelling()
+    for t in tasks:
         with contextlib.suppress(asyncio.CancelledError):
             await t
     if caller.cancelling() > requests:
