@@ -17,7 +17,7 @@ from typing import Any, Protocol
 
 from kcore.env import Disk
 from kcore.ip import IPV4
-from knode.node.linux import callee, host, kernel
+from knode.node.linux import callee, host, kernel, landlock
 from knode.runtime.door import commands
 from kubeling.build import shared_memory
 from kubeling.build.errors import BuildError
@@ -191,7 +191,7 @@ def _in_container(spec: Spec, work: Callable[[], commands.Exit], *, network: Net
         cwd = os.path.realpath(spec['cwd']) + '/'  # it stays, also if it has just been made
         mount_points = [(name, _identity(found)) for name, found in walk(upper) if not cwd.startswith(f'/{name}/')]
         kernel.close_descriptors(but=callee.needed_descriptors())
-        kernel.hide_abstract_sockets()  # they come with the machine's network: X11, D-Bus
+        landlock.hide_abstract_sockets()  # they come with the machine's network: X11, D-Bus
         host.write_file('/proc/self/comm', spec['hostname'])  # a command may stop all processes named python
         _checked(work)
         return mount_points

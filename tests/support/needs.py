@@ -92,7 +92,7 @@ def _linux(*version: int) -> bool:
 
 
 def _landlock(version: int) -> bool:
-    from knode.runtime.tracer import landlock
+    from knode.node.linux import landlock
 
     return sys.platform == 'linux' and landlock.version() >= version
 

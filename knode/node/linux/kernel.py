@@ -44,7 +44,6 @@ _MOVE_MOUNT_F_EMPTY_PATH = 4
 _MNT_DETACH = 2
 _MOUNT_ATTR_IDMAP = 0x100000
 _SOL_SOCKET = 1
-_LANDLOCK_SCOPE_ABSTRACT = 1
 _FS_CLOEXEC = 1
 _FSCONFIG_SET_FLAG = 0
 _FSCONFIG_SET_STRING = 1
@@ -256,20 +255,6 @@ def set_read_only(path: str, *, value: bool, recursive: bool) -> None:
 def _set_attributes(fd: int, path: str, attr: _MountAttr, *, recursive: bool) -> None:
     flags = AT_EMPTY_PATH | (AT_RECURSIVE if recursive else 0)
     _call('mount_setattr', fd, _bytes(path), flags, ctypes.byref(attr), ctypes.sizeof(attr), what=path)
-
-
-def hide_abstract_sockets() -> bool:
-    """Keep the caller and its descendants from the abstract Unix sockets of other processes. Raises OSError.
-
-    Returns False without Landlock's scopes, which came with Linux 6.12. Source: landlock(7).
-    """
-    scoped = struct.pack('3Q', 0, 0, _LANDLOCK_SCOPE_ABSTRACT)
-    rules = _syscall(SYSCALL_NUMBERS['landlock_create_ruleset'], scoped, ctypes.c_long(len(scoped)), 0)
-    if rules < 0:
-        return False
-    _call('landlock_restrict_self', rules, 0)
-    os.close(rules)
-    return True
 
 
 def _buffer(data: bytearray) -> ctypes.Array[ctypes.c_char]:

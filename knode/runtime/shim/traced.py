@@ -3,7 +3,7 @@
 import os
 from collections.abc import Iterator, Mapping
 
-from knode.node.linux import host, kernel
+from knode.node.linux import host, landlock
 from knode.runtime.shim import cgroup_view, identity, mounts, rootfs
 from knode.runtime.shim.contract import CONTROLLER_LIST
 from knode.runtime.shim.sandbox import Spec
@@ -83,7 +83,7 @@ class TracingSandbox:
 def hide_abstract_sockets() -> None:
     """Keep the caller and its descendants from the abstract sockets of others, if the kernel can. Raises OSError."""
     host.prctl(host.PR_SET_NO_NEW_PRIVS, 1)
-    kernel.hide_abstract_sockets()
+    landlock.hide_abstract_sockets()
 
 
 def _close_at_exec() -> None:

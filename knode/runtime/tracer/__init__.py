@@ -4,7 +4,7 @@ Each line imports only later ones. All stand on `kcore.tracing`.
 
 - `handle` is the interface, and `service` the tracer's process.
 - `engine` follows the pod's containers, and `dispatch` turns the table into a filter and a pod's handlers.
-- `confinement` says which files the kernel is to allow a container, by `landlock`.
+- `confinement` says which files the kernel is to allow a container, by Landlock.
 - `calls` is the table. It has a row for each system call that does not simply go to the kernel.
 - `processes`, `sockets` and `files` have the handlers.
 - `threads` is what a handler sees: a thread with its process, container and pod.

@@ -9,7 +9,7 @@ import os
 from collections.abc import Iterable, Iterator
 from stat import S_IFDIR, S_IFREG, S_ISDIR
 
-from knode.runtime.tracer import landlock
+from knode.node.linux import landlock
 from knode.runtime.tracer.files import devices
 from knode.runtime.tracer.files.procfs import Proc
 from knode.runtime.tracer.filesystem import pinned

@@ -9,7 +9,8 @@ from kcore.tracing.engine import TracingEngine, kill
 from kcore.tracing.registers import ARGUMENTS, CALL
 from kcore.tracing.stops import CallStops, HandlerTable
 from kcore.tracing.syscalls import SYSCALL_NAMES
-from knode.runtime.tracer import confinement, landlock
+from knode.node.linux import landlock
+from knode.runtime.tracer import confinement
 from knode.runtime.tracer.files.mounting import Mounting
 from knode.runtime.tracer.filesystem.streams import STREAMS
 from knode.runtime.tracer.loader import launcher

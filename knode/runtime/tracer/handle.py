@@ -15,8 +15,8 @@ from typing import Any
 
 from kcore.tracing import seccomp, system
 from kcore.tracing.probe import why_not_traceable
-from knode.node.linux import host, passing
-from knode.runtime.tracer import landlock, service
+from knode.node.linux import host, landlock, passing
+from knode.runtime.tracer import service
 from knode.runtime.tracer.held import Held
 from knode.runtime.tracer.ipc_objects import remove_recorded
 from knode.runtime.tracer.loader import launcher

@@ -20,8 +20,7 @@ import pytest
 from kcore.tracing import system
 from kcore.tracing.syscalls import AARCH64
 from kcore.tracing.system import AT_FDCWD
-from knode.node.linux import kernel
-from knode.runtime.tracer import landlock
+from knode.node.linux import kernel, landlock
 from knode.runtime.tracer.files import handing, rights
 from knode.runtime.tracer.filesystem import pinned
 from knode.runtime.tracer.filesystem.nodes import Node

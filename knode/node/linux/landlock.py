@@ -1,10 +1,11 @@
-"""The calls of Landlock, by which a process without privilege gives up files and signals for itself and its children.
+"""The calls of Landlock, by which a process without privilege gives up files, signals and sockets for good.
 
 Source: landlock(7); the kernel's linux/landlock.h.
 """
 
 import errno
 import functools
+import os
 import struct
 
 from kcore.tracing import system
@@ -22,6 +23,7 @@ OF_FILES = EXECUTE | WRITE_FILE | READ_FILE | TRUNCATE | RESOLVE_UNIX
 """The rights that a file other than a directory can have."""
 _RIGHTS_SINCE = {1: REFER - 1, 2: REFER, 3: TRUNCATE, 9: RESOLVE_UNIX}
 """The rights that each version has added, without that to use ioctl on a device."""
+_SCOPE_ABSTRACT_SOCKET = 1 << 0
 _SCOPE_SIGNAL = 1 << 1
 _SCOPES_SINCE = 6
 _CREATE_RULESET_VERSION = 1
@@ -51,7 +53,11 @@ def new_ruleset() -> int:
     """The descriptor of rules that allow no file, and no signal to a stranger; -1 without Landlock. Raises OSError."""
     if not version():
         return -1
-    denied = _RULESET.pack(_known_rights(version()), 0, _SCOPE_SIGNAL if version() >= _SCOPES_SINCE else 0)
+    return _denying(_known_rights(version()), _SCOPE_SIGNAL if version() >= _SCOPES_SINCE else 0)
+
+
+def _denying(rights: int, scopes: int) -> int:
+    denied = _RULESET.pack(rights, 0, scopes)
     return system.call('landlock_create_ruleset', denied, len(denied), 0)
 
 
@@ -71,3 +77,14 @@ def restrict(ruleset: int) -> None:
     A process can inspect only those of its own domain, which are the caller and its descendants.
     """
     system.call('landlock_restrict_self', ruleset, 0)
+
+
+def hide_abstract_sockets() -> None:
+    """Keep the caller and its descendants from the abstract Unix sockets of other processes. Raises OSError.
+
+    It does nothing without Landlock's scopes, which came with Linux 6.12.
+    """
+    if version() >= _SCOPES_SINCE:
+        ruleset = _denying(0, _SCOPE_ABSTRACT_SOCKET)
+        restrict(ruleset)
+        os.close(ruleset)
