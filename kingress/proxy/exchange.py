@@ -6,19 +6,15 @@ import os
 import ssl
 from binascii import hexlify
 from collections.abc import Awaitable, Iterator
-from dataclasses import dataclass, field
-from random import Random
-from typing import Protocol
-from weakref import WeakKeyDictionary
 
 from kcore.tasks import start_detached
 from kingress.proxy.http1 import tunnel
 from kingress.proxy.peers import Downstream, Upstream
-from kingress.proxy.pool import BackendPool, NoRoom
+from kingress.proxy.pool import NoRoom
+from kingress.proxy.session import IDLE_S, Session
 from kingress.routing.messages import (
     METHODS,
     UNKNOWN_LENGTH,
-    ClientCertificate,
     Filter,
     Malformed,
     Request,
@@ -28,10 +24,8 @@ from kingress.routing.messages import (
 )
 from kingress.routing.nginx import BODY_BYTES, IDLE_WEBSOCKET, LARGE_RESPONSE_HEAD, PLAIN_HTTP2, NginxCheck
 from kingress.routing.paths import normalise_path
-from kingress.routing.table import Address, Backend, PortSite, RoutingRule, RuleLimits
+from kingress.routing.table import Address, Backend, RoutingRule, RuleLimits
 
-IDLE_S = 75
-"""A client that sends no complete head, or reads nothing, for this long is disconnected."""
 HELD_UPLOADS_MAX = 128
 """The most uploads that a listener holds back until they are complete, each up to 1 MiB. Further ones are streamed."""
 MIRRORS_MAX = 256
@@ -42,48 +36,6 @@ MIRROR_LIMITS = RuleLimits(total_s=30)
 _UNROUTED = RoutingRule(())
 _FORWARDED = METHODS - {b'CONNECT'}
 _IDEMPOTENT = frozenset({b'GET', b'HEAD', b'OPTIONS', b'PUT', b'DELETE', b'TRACE'})
-
-
-class Connection(Protocol):
-    """A client's connection, as the server that has accepted it sees it."""
-
-    def tick(self) -> None:
-        """Count a second of idle time. Idle timeouts use these calls, which saves a timer for each request."""
-
-    def drain(self) -> None:
-        """Finish the requests in flight, then close."""
-
-    def abort(self) -> None: ...
-
-
-@dataclass(slots=True, eq=False)
-class ListenerState:
-    """The state of one listening socket."""
-
-    site: PortSite
-    pool: BackendPool
-    rng: Random
-    connections: set[Connection] = field(default_factory=set)
-    mirrors: int = 0
-    held_uploads: set[Exchange] = field(default_factory=set)
-    tls: ssl.SSLContext | None = None
-    """The context with which handshakes begin. It chooses a certificate of the site."""
-    server_names: WeakKeyDictionary[Connection, bytes] = field(default_factory=WeakKeyDictionary)
-    """The server name of each HTTPS connection."""
-
-
-@dataclass(frozen=True, slots=True)
-class Session:
-    """The facts about a client's connection that all its requests share."""
-
-    listener: ListenerState
-    client: str
-    tls: bool
-    server_name: bytes
-    forwarded: bytes
-    """The header lines that tell a backend about the client."""
-    certificate: ClientCertificate | None = None
-    is_plain_http2: bool = False
 
 
 class Exchange:

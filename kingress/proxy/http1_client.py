@@ -3,9 +3,10 @@
 import asyncio
 from http import HTTPStatus
 
-from kingress.proxy.exchange import IDLE_S, Exchange, Session
+from kingress.proxy.exchange import Exchange
 from kingress.proxy.http1 import CHUNKED, Http1, chunk
 from kingress.proxy.parser import RequestParser
+from kingress.proxy.session import IDLE_S, Session
 from kingress.routing.messages import UNKNOWN_LENGTH, Malformed, Request, Response, answer
 
 LINGER_S = 5

@@ -7,9 +7,10 @@ from kcore.network.http2.fields import Head
 from kcore.network.http2.frames import Code, StreamViolation, Violation
 from kcore.network.http2.server import ServerConnection
 from kcore.network.http2.streams import Limits, Stream
-from kingress.proxy.exchange import IDLE_S, Exchange, Session
+from kingress.proxy.exchange import Exchange
 from kingress.proxy.http2 import CREDITS, Grown, Passage, deliver, split
 from kingress.proxy.peers import HEAD_BYTES_MAX, NOT_FROM_CLIENTS, too_large
+from kingress.proxy.session import IDLE_S, Session
 from kingress.routing.messages import UNKNOWN_LENGTH, Request, Response, lines_of
 
 RESETS_PER_S_MAX = 500

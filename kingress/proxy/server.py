@@ -18,11 +18,11 @@ from kcore.ip import family_of
 from kcore.tasks import start_detached
 from kingress.proxy import subrequests
 from kingress.proxy.datagrams import Datagrams
-from kingress.proxy.exchange import IDLE_S, ListenerState, Session
 from kingress.proxy.hello import peek_server_name
 from kingress.proxy.http1_client import Http1Client
 from kingress.proxy.http2_client import Http2Client
 from kingress.proxy.pool import BackendPool
+from kingress.proxy.session import IDLE_S, ListenerState, Session
 from kingress.proxy.streams import HANDSHAKE_S, Relay
 from kingress.routing.certificates import server_context
 from kingress.routing.messages import Verifier, lines_of

@@ -10,7 +10,7 @@ import structlog
 from kcore.contracts.balancer import INGRESS_CLIENT
 from kcore.network.relay import TransparentEnd, relay_until_closed
 from kcore.tasks import start_detached
-from kingress.proxy.exchange import IDLE_S, ListenerState
+from kingress.proxy.session import IDLE_S, ListenerState
 from kingress.routing.table import ENDPOINTS_TRIED_MAX, Address, Backend, RuleLimits, StreamRoute
 
 log = structlog.get_logger('kingress.proxy')

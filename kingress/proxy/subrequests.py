@@ -3,7 +3,8 @@
 import asyncio
 from dataclasses import replace
 
-from kingress.proxy.exchange import IDLE_S, Exchange, ListenerState, Session
+from kingress.proxy.exchange import Exchange
+from kingress.proxy.session import IDLE_S, ListenerState, Session
 from kingress.routing.messages import Request, Response
 from kingress.routing.table import RoutingRule
 

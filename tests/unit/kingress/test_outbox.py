@@ -4,9 +4,9 @@ import asyncio
 import random
 from unittest.mock import Mock, call
 
-from kingress.proxy.exchange import ListenerState, Session
 from kingress.proxy.http1_client import Http1Client
 from kingress.proxy.pool import BackendPool
+from kingress.proxy.session import ListenerState, Session
 from kingress.routing.table import Backend, HostRules, PortSite, RoutingRule
 
 GET = b'GET %b HTTP/1.1\r\nHost: x\r\n\r\n'
