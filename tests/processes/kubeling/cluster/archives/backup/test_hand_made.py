@@ -13,8 +13,8 @@ from knode.localvolumes import ownership
 from knode.node.linux import asroot
 from knode.node.linux.userns import UserIdMode
 from knode.runtime.tracer.filesystem import stored as notes
-from kubeling.cluster.archives.backup import restore as restoring
 from kubeling.cluster.archives.backup import save as saving
+from kubeling.cluster.archives.backup import unpacked
 from kubeling.cluster.archives.backup.file import contents, writing
 from kubeling.cluster.archives.backup.hand_made import UnpackedRoots
 from kubeling.cluster.archives.backup.restore import RestoreOptions, describe, restore
@@ -151,7 +151,7 @@ async def test_owners_are_real_for_root_and_notes_for_traced_nodes(back_up, tmp_
     file.chmod(0o600)
     await back_up(*NODES, volume('v', '/data', 'here/node-2'))
     for is_traced in (False, True):
-        monkeypatch.setattr(restoring, 'is_traced', lambda _, is_traced=is_traced: is_traced)
+        monkeypatch.setattr(unpacked, 'is_traced', lambda _, is_traced=is_traced: is_traced)
         await restored(tmp_path, str(is_traced))
     real, noted = (tmp_path / f'{is_traced}/node-2/root/data/value' for is_traced in (False, True))
     assert (real.stat().st_uid, real.stat().st_gid) == (999, 998)
@@ -183,7 +183,7 @@ def test_a_node_of_an_earlier_release_is_asked_again_for_its_provisioned_volumes
     fleet = Fleet(api := Api([node('node-1'), volume('v', '/data')]))
     monkeypatch.setattr(api, 'stream', stream)
     [roots] = fleet.roots()
-    provisioned = restoring.Volume(name='pvc', owner='', store='here', nodes=['node-1'], size=1)
+    provisioned = unpacked.Volume(name='pvc', owner='', store='here', nodes=['node-1'], size=1)
     outcomes = fleet.save([provisioned, roots], None)
     assert asked == [['pvc', {'node': 'node-1', 'paths': ['/data']}], ['pvc']]
     assert outcomes[roots.name] == {'error': 'node node-1: its release sends no hand-made volumes; upgrade it'}
