@@ -48,6 +48,7 @@ async def measure(lab: Lab) -> None:
     if not all(map(shutil.which, (f'{POSTGRES}/pgbench', 'redis-server', 'redis-benchmark'))):
         raise CannotRun('the case `permissions` needs the packages postgresql-15 and redis-server')
     layer = image_layer(lab.directory / 'permissions', UserIdMode.SINGLE)
+    (layer / 'etc/localtime').symlink_to('/usr/share/zoneinfo/Etc/UTC')  # or glibc looks for it at each use of the time
     driver = driver_with(UserIdMode.SINGLE)
     pods = (Pod(driver, lab.directory / f'pod-{number}', layer) for number in itertools.count())
     sides = (USUAL, [*USUAL, SYS_PTRACE])
