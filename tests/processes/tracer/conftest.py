@@ -3,7 +3,10 @@ from functools import partial
 import pytest
 
 from tests.support.tracer.networked import in_pod
+from tests.support.tracer.owner import home, stranger, terminal, volume, without_landlock
 from tests.support.tracer.running import busybox_layer, fingerprint, traced
+
+__all__ = ['home', 'stranger', 'terminal', 'volume', 'without_landlock']
 
 
 @pytest.fixture(scope='module')
