@@ -9,6 +9,7 @@ import pytest
 from knode.node.config import NodeConfig
 from knode.node.linux import userns
 from knode.runtime import node_root
+from knode.runtime.tracer.filesystem.stored import StoredNotes
 from knode.runtime.zygote import Zygote
 
 pytestmark = pytest.mark.needs('userns')
@@ -16,7 +17,12 @@ NEW = 'of-a-kubeling-test'
 
 
 @pytest.fixture
-async def root(env, tmp_path, request):
+def ids():
+    return userns.best_user_id_mode()
+
+
+@pytest.fixture
+async def root(env, tmp_path, ids, request):
     """Its parameter is one more mount, with `{}` for the test's directory."""
     for name in ('src', 'devices', 'logs/pods', 'logs/containers'):
         (tmp_path / name).mkdir(parents=True)
@@ -34,7 +40,7 @@ async def root(env, tmp_path, request):
         name='n', kubeconfig='/dev/null', data_dir=tmp_path / 'node', pod_network='private', node_mounts=mounts
     )
     zygote = Zygote(env)
-    zygote.ids = userns.best_user_id_mode()
+    zygote.ids = ids
     made = node_root.NodeRoot(config, env, zygote.run_in_root, machine_id='1', logs=tmp_path / 'logs')
     with contextlib.closing(made):
         yield made
@@ -75,3 +81,14 @@ async def test_a_mount_at_a_new_path_of_dev_leaves_the_machines_alone_and_can_be
         await root.make_directory(path)
     assert os.listdir(tmp_path / 'devices') == ['made']
     assert not os.path.lexists(f'/dev/{NEW}-mount')
+
+
+@pytest.mark.parametrize('ids', [userns.UserIdMode.SINGLE])
+async def test_with_one_user_id_only_a_new_directory_is_noted_as_roots(root):
+    await root.prepare()
+    root.outside('/mnt/old').mkdir()
+    notes = []
+    for path in ('/mnt/new', '/mnt/old'):
+        await root.make_directory(path)
+        notes.append(StoredNotes().read(bytes(root.outside(path)), root.outside(path).stat()))
+    assert notes == [(0, 0, 0o755), None]

@@ -1,13 +1,16 @@
 """Hand-made volumes through a backup and a restore, with a real store and the real handlers of nodes."""
 
 import asyncio
+import itertools
 import os
 import shutil
+from unittest.mock import Mock
 
 import orjson
 import pytest
 
 from kclient.errors import ApiError
+from kcore.bad_setting import BadSetting
 from kcore.contracts.holders import holder_of
 from knode.localvolumes import ownership
 from knode.node.linux import asroot
@@ -157,6 +160,17 @@ async def test_owners_are_real_for_root_and_notes_for_traced_nodes(back_up, tmp_
     assert (real.stat().st_uid, real.stat().st_gid) == (999, 998)
     assert notes.StoredNotes().read(bytes(noted), noted.stat()) == (999, 998, 0o600)
     assert ownership.recorded(tmp_path / 'True/node-2') is UserIdMode.TRACED
+
+
+@pytest.mark.needs('root')
+@pytest.mark.parametrize(('kind', 'traces'), [(UserIdMode.RANGE, True), (None, BadSetting('it cannot trace'))])
+async def test_owners_stay_real_beside_a_range_and_without_tracing(back_up, tmp_path, monkeypatch, kind, traces):
+    os.chown(write(tmp_path / 'old', 'node-2', '/data/value', 'saved'), 999, 998)
+    await back_up(*NODES, volume('v', '/data', 'here/node-2'))
+    monkeypatch.setattr(unpacked, 'ownership', Mock(recorded=lambda _: kind))
+    monkeypatch.setattr(unpacked, 'is_traced', Mock(side_effect=itertools.repeat(traces)))
+    await restored(tmp_path, 'new')
+    assert (tmp_path / 'new/node-2/root/data/value').stat().st_uid == 999
 
 
 async def test_a_damaged_tree_changes_nothing(back_up, tmp_path):
