@@ -11,9 +11,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from importlib import import_module
 from typing import Any
 
-from kcore import imports
+from kcore import imports, interpreter
 
-with imports.quickly():
+with interpreter.checked(), imports.quickly():
     import click
 
     from kclient.blocking.errors import CommandError, ObjectFailures, Unreachable, UnsupportedUsage, kubectl_text
@@ -203,7 +203,8 @@ def _run(words: list[str], terminal: Terminal | None) -> int:
         # A fault of this program, or an answer that no server should give: never a traceback in a person's face.
         if os.environ.get('KCTL_TRACEBACK'):
             raise
-        return fail(f'error: unexpected {type(e).__name__}: {e} (KCTL_TRACEBACK=1 shows where)')
+        lack = interpreter.complaint() if isinstance(e, ImportError) else ''
+        return fail(lack or f'error: unexpected {type(e).__name__}: {e} (KCTL_TRACEBACK=1 shows where)')
     return outcome if isinstance(outcome, int) else 0
 
 

@@ -7,10 +7,10 @@ either, the script `kstore` takes etcd's, and `python -m kstore` its own.
 import contextlib
 import sys
 
-from kcore import imports, output
+from kcore import imports, interpreter, output
 from kcore.terminal import Terminal
 
-with imports.quickly():
+with interpreter.checked(), imports.quickly():
     from kcore import code_copy, gitignore, process
     from kcore.env import Env
     from kstore.config import StoreConfig
@@ -55,7 +55,8 @@ def script() -> int:
 def _program(*, like_etcd: bool) -> int:
     terminal = Terminal()
     try:
-        code = main(sys.argv[1:], like_etcd=like_etcd)
+        with interpreter.checked():
+            code = main(sys.argv[1:], like_etcd=like_etcd)
     except KeyboardInterrupt:  # while modules are still being loaded
         code = 130
     except output.Lost:

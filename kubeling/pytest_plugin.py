@@ -50,9 +50,17 @@ def _testing() -> Any:
     if not _NEW_ENOUGH:
         needs = "Kubeling's fixtures need pytest 7 and pluggy 1.2, or newer ones"
         pytest.fail(f'{needs}. Run: pip install --upgrade pytest pluggy', pytrace=False)
+    _require_complete_python()
     import kubeling.testing  # noqa: PLC0415
 
     return kubeling.testing
+
+
+def _require_complete_python() -> None:
+    from kcore import interpreter  # noqa: PLC0415
+
+    if text := interpreter.complaint():
+        pytest.fail(text, pytrace=False)
 
 
 def moment(text: str) -> datetime:
@@ -190,6 +198,7 @@ def _kubeling_processes(pytestconfig: pytest.Config, kubeling_kubernetes: str) -
 @pytest.fixture
 def local_store(request: pytest.FixtureRequest) -> Iterator[Any]:
     """A new `kubeling.store.LocalStore` for this test. An indirect parameter is a dict of its arguments."""
+    _require_complete_python()
     from kubeling.store import LocalStore  # noqa: PLC0415
 
     store = LocalStore(**getattr(request, 'param', {}))
@@ -410,6 +419,7 @@ def _guard(config: pytest.Config) -> GuardPlugin:
 def _guard_test(item: pytest.Item, fixtures: Collection[str]) -> None:
     """Guard a test if it uses one of our clusters. The guard ends by itself, after the test's teardown."""
     if not {_RUNNER, _SHARED_RUNNER, _PROCESSES}.isdisjoint(fixtures):
+        _require_complete_python()
         from kubeling.pytest_guard import Use  # noqa: PLC0415
 
         has_local_cluster = _PROCESSES in fixtures and _SHARED_RUNNER not in fixtures

@@ -127,6 +127,13 @@ def link(site, folder_of_scripts):
 def install(lock, stamp):
     name = os.path.relpath(lock, ROOT)
     folder = os.path.basename(VENV)
+    usable = f'import pip, sys; sys.exit(sys.version_info[:2] != {sys.version_info[:2]!r})'
+    is_new = not os.path.exists(PYTHON) or subprocess.call([PYTHON, '-c', usable], stderr=subprocess.DEVNULL)
+    if is_new:
+        from kcore import interpreter  # noqa: PLC0415 — the checkout is not on the path when this file is loaded
+
+        if lack := interpreter.complaint():
+            fail(lack + '\nThe variable PYTHON names the interpreter for this script.')
     other = unsupported()
     if other:
         sys.stderr.write(f'! Kubeling supports {SUPPORTED}, and this is {other}.\n')
@@ -134,8 +141,7 @@ def install(lock, stamp):
     sys.stderr.write(f'· installing what {name} lists into {folder} (first time only, up to a minute) … ')
     sys.stderr.flush()
     began = time.time()
-    usable = f'import pip, sys; sys.exit(sys.version_info[:2] != {sys.version_info[:2]!r})'
-    if not os.path.exists(PYTHON) or subprocess.call([PYTHON, '-c', usable], stderr=subprocess.DEVNULL):
+    if is_new:
         for stale in os.listdir(BIN) if os.path.isdir(BIN) else ():  # links to an interpreter that is gone or older
             if stale.startswith('python'):
                 os.remove(os.path.join(BIN, stale))
@@ -183,4 +189,5 @@ def main(argv):
 
 
 if __name__ == '__main__':
+    sys.path.append(ROOT)
     main(sys.argv[1:])

@@ -1,8 +1,8 @@
 """A whole Kubernetes inside a test, with time and faults under control. See `kctl help testing-your-operator`."""
 
-from kcore import imports
+from kcore import imports, interpreter
 
-with imports.as_library():
+with interpreter.checked(ImportError), imports.as_library():
     from knode.runtime.scripts import Container
     from kubeling.testing.calls import Call, Calls
     from kubeling.testing.core import Cluster

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from kcore import imports, own_code
+from kcore import imports, interpreter, own_code
 from kcore.env import Env
 from knode.node.linux.host import close_all_but
 from kubeling.cluster import release
@@ -131,6 +131,8 @@ def launched(
 
     Yields the layout with the ports that were free, and a descriptor with a report a line.
     """
+    if lack := interpreter.complaint():
+        raise ClusterError(lack)
     if not layout.settings.single_process:  # the components need most of it too; a single child would copy those pages
         with imports.quickly():
             importlib.import_module('kubeling.cluster.lifecycle.readiness')

@@ -1,5 +1,6 @@
 """What the supervisor prepares before it forks, and in which order it starts the components."""
 
+import sys
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import get_args
@@ -7,6 +8,8 @@ from typing import get_args
 import pytest
 
 from kcore.env import Env
+from kubeling.cluster.errors import ClusterError
+from kubeling.cluster.lifecycle import launch
 from kubeling.cluster.settings.components import ENTRY_POINTS, START_STAGES, Component, all_components
 from kubeling.cluster.settings.layout import Layout, Role
 from kubeling.cluster.settings.model import ClusterSettings
@@ -56,3 +59,9 @@ def test_managers_wait_for_the_api_server_and_the_nodes_but_not_for_ever(tmp_pat
     )
     scripted._start_all()
     assert scripted.events == ['store-1', 'api-1', 'node-1', *(f'{name} ready' for name in serving), 'manager-1']
+
+
+def test_no_cluster_is_launched_on_a_python_that_cannot_load_a_module(monkeypatch):
+    monkeypatch.setitem(sys.modules, '_sqlite3', None)
+    with pytest.raises(ClusterError, match='needs sqlite3, which this Python lacks'):
+        launch.launched(None, None, -1, print, owner=None, movable=False).__enter__()
