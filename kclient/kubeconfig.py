@@ -19,6 +19,7 @@ from kclient.errors import ConfigError
 from kclient.kubefile import Entry, KubeFiles
 from kclient.overrides import AUTHORITY_AND_INSECURE, Overrides, entries_of
 from kclient.servers import common_of, servers_of
+from kcore import textfile
 from kcore.env import Env
 from kcore.network.trust import foreign_client
 
@@ -197,7 +198,10 @@ def _token(files: KubeFiles, user: Entry) -> str:
 
 
 def _token_in(content: bytes, source: Path) -> str:
-    return _header_value(content.decode(errors='replace').strip(), f'{source}: the token of the tokenFile')
+    try:
+        return _header_value(textfile.decode(content, source).strip(), f'{source}: the token of the tokenFile')
+    except textfile.NotUtf8 as e:
+        raise ConfigError(str(e)) from None
 
 
 def _ask_plugin(files: KubeFiles, user: Entry, cluster: Entry) -> Credential:

@@ -19,7 +19,7 @@ from typing import Any
 
 import yaml
 
-from kcore import yamltree
+from kcore import textfile, yamltree
 
 SETTINGS_BYTES_MAX = 1 << 20
 TAG = 'tag:yaml.org,2002:'
@@ -242,7 +242,10 @@ def complaint(error: Exception, source: object) -> str:
         position = f':{mark.line + 1}:{mark.column + 1}' if mark else ''
         return f'{source}{position}: {error.problem or error.context}'
     if isinstance(error, yaml.reader.ReaderError):
-        return f'{source}: {error.reason} at byte {error.position}'
+        is_encoding = error.character == 0 or 'control characters' not in error.reason
+        return f'{source}: {error.reason} at byte {error.position}' + (f'; {textfile.ADVICE}' if is_encoding else '')
+    if isinstance(error, UnicodeDecodeError):
+        return str(textfile.NotUtf8(source, error.start))
     return f'{source}: {" ".join(str(error).split())}'
 
 

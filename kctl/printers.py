@@ -14,7 +14,7 @@ from kcore.columns import Columns
 from kcore.escaping import for_terminal, raw
 from kcore.gojson import with_go_escapes
 from kcore.meta.objects import Obj
-from kubeling.files import read_argument_file
+from kubeling.files import read_argument_text
 
 FORMATS = ('name', 'yaml', 'json', 'jsonpath', 'jsonpath-as-json', 'jsonpath-file', 'custom-columns')
 KUBECTL_FORMATS = ('go-template', 'go-template-file', 'template', 'templatefile', 'kyaml')
@@ -196,7 +196,7 @@ class Format:
         if self.name.startswith('jsonpath') and not self._template:
             raise CommandError('template format specified but no template given')
         if self.name.endswith('-file'):
-            self._read(read_argument_file(Path(self._template)).decode('utf-8-sig', 'replace'))
+            self._read(read_argument_text(Path(self._template)))
         if self.name.startswith('jsonpath'):
             self._by_paths([], {})  # a mistake shows before anything is changed
         self._columns = _columns(self._template) if self.name == 'custom-columns' else []

@@ -4,6 +4,7 @@ import os
 from pathlib import Path
 
 from kclient.blocking.errors import CommandError
+from kcore import textfile
 from kcore.env import Env
 from kcore.env.disk import FILE_BYTES_MAX, read_standard_input
 
@@ -25,6 +26,14 @@ def read_input(bytes_max: int = FILE_BYTES_MAX) -> bytes:
         return read_standard_input(bytes_max)
     except OSError as e:
         raise _unreadable('standard input', e) from None
+
+
+def read_argument_text(path: Path | None, errors: str = 'strict') -> str:
+    """Read the text of a file that the command line names, or of standard input for None. Raises CommandError."""
+    try:
+        return textfile.decode(read_argument_file(path) if path else read_input(), path or 'standard input', errors)
+    except textfile.NotUtf8 as e:
+        raise CommandError(str(e)) from None
 
 
 def _unreadable(name: object, error: OSError) -> CommandError:

@@ -132,7 +132,8 @@ def check_front_proxy(config: ApiConfig, env: Env, gates: Gates) -> None:
     files = [file for file in (config.client_ca, config.requestheader_client_ca_file) if file is not None]
     if len(files) < 2 or config.requestheader_allowed_names:
         return
-    users, proxies = ({b.data for b in pem.blocks(env.disk.read(file).decode(errors='replace'))} for file in files)
+    # A byte order mark does not hide a certificate from the handshake, so it must not hide one here.
+    users, proxies = ({b.data for b in pem.blocks(env.disk.read(file).decode('ascii', 'ignore'))} for file in files)
     if users & proxies and gates.is_enabled(ungated.SHARED_CA_NEEDS_PROXY_NAMES):
         raise BadSetting('--requestheader-client-ca-file overlaps --client-ca, so set --requestheader-allowed-names')
 

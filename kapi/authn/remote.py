@@ -19,7 +19,7 @@ import structlog
 from kapi.authn import kubeconfig
 from kapi.configfile import parse_leniently
 from kapi.waits import waiting_for
-from kcore import gostruct
+from kcore import gostruct, textfile
 from kcore.backoff import Backoff
 from kcore.bad_setting import BadSetting
 from kcore.env import Env
@@ -185,9 +185,13 @@ _context = lru_cache(8)(partial(foreign_client, setting="certificate-authority i
 def _credentials(cluster: kubeconfig.Cluster, user: kubeconfig.Login, content: Callable[[str], bytes]) -> Credentials:
     pair = user.certificate_data or content(user.certificate), user.key_data or content(user.key)
     authority = cluster.authority_data or content(cluster.authority)
-    tls = _context(authority.decode(), pair=pair if pair[0] else None, insecure=cluster.insecure)
+    tls = _context(
+        textfile.decode(authority, cluster.authority or 'the authority'),
+        pair=pair if pair[0] else None,
+        insecure=cluster.insecure,
+    )
     authorization = ''
-    token = content(user.token_file).decode().strip() or user.token
+    token = textfile.decode(content(user.token_file), user.token_file).strip() or user.token
     if token:
         authorization = f'Bearer {token}'
     elif user.username:

@@ -18,6 +18,7 @@ import structlog
 from kapi.authn.user import AUTHENTICATED, User, authenticated
 from kapi.configfile import warn_of_ignored
 from kapi.storage.cache import Cache
+from kcore import textfile
 from kcore.bad_setting import BadSetting
 from kcore.contracts.jointoken import TOKEN_PATTERN
 from kcore.env import Env
@@ -41,9 +42,11 @@ class StaticTokens:
         self._users: dict[bytes, User] = {}
         try:
             content = env.disk.read(path)
-            if content.startswith(codecs.BOM_UTF8):
+            text = textfile.decode(content, 'the file')
+            if content.startswith(codecs.BOM_UTF8):  # as in Kubernetes
+                text = f'\ufeff{text}'
                 log.warning('a byte order mark counts as a part of the first token', file=str(path))
-            for token, name, uid, *rest in _records(content.decode(), path):
+            for token, name, uid, *rest in _records(text, path):
                 groups = tuple(rest[0].split(',')) if rest else ()
                 self._users[hashlib.sha256(token.encode()).digest()] = authenticated(User(name, groups, uid))
         except (OSError, ValueError) as e:

@@ -5,6 +5,7 @@ the user. Source: pkg/controlplane/controller/clusterauthenticationtrust.
 """
 
 from functools import partial
+from pathlib import Path
 from typing import NoReturn
 
 import orjson
@@ -23,11 +24,16 @@ PUBLISH_S = 60.0
 """A renewed CA is published, and a deleted ConfigMap restored, within this time."""
 
 
+def _certificates(disk: Disk, file: Path) -> str:
+    """A CA file without byte order marks, behind which Go's programs would not find a certificate."""
+    return read_text(disk, file).replace('\ufeff', '')
+
+
 def _data(config: ApiConfig, disk: Disk) -> dict[str, str]:
-    client_ca = read_text(disk, config.client_ca)
+    client_ca = _certificates(disk, config.client_ca)
     own_ca = config.requestheader_client_ca_file
     # Without a front proxy CA of its own, our proxy certificate is one of the client CA.
-    proxy_ca = read_text(disk, own_ca) if own_ca is not None else client_ca
+    proxy_ca = _certificates(disk, own_ca) if own_ca is not None else client_ca
     return {
         'client-ca-file': client_ca,
         'requestheader-client-ca-file': proxy_ca,

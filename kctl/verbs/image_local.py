@@ -1,7 +1,6 @@
 """The verbs for local images that `kctl image` and `kctl docker` share. The flags and the output are Docker's."""
 
 import asyncio
-import os
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
@@ -21,7 +20,7 @@ from kubeling.build.errors import errors_at_line
 from kubeling.build.registries import Registries
 from kubeling.cluster.archives.destinations import open_destination
 from kubeling.cluster.errors import ClusterError
-from kubeling.files import read_input
+from kubeling.files import read_argument_text
 from kubeling.text import formats
 
 AS_DOCKER = 'kctl.docker'
@@ -131,7 +130,7 @@ def push(name: str, platform: str, *, quiet: bool) -> None:
 def login(server: str, username: str, password: str, *, password_stdin: bool) -> None:
     """Log in to a registry, and store the credentials where Docker does. Builds, pushes and local nodes use them."""
     if password_stdin:
-        password = os.fsdecode(read_input()).rstrip('\r\n')
+        password = read_argument_text(None, 'surrogateescape').rstrip('\r\n')
     elif sys.stdin.isatty():
         username = username or click.prompt('Username', err=True)
         password = password or click.prompt('Password', hide_input=True, err=True)

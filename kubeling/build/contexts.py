@@ -1,14 +1,17 @@
 """Finds and reads the Dockerfile and the `.dockerignore` of a context. A link among them must stay inside it."""
 
 import os
+import re
 from pathlib import Path
 
+from kcore import textfile
 from kcore.env.disk import FileTooLarge, read_whole
 from kubeling.build import dockerfile
 from kubeling.build.errors import BuildError
 from kubeling.build.patterns import Patterns
 from kubeling.build.steps import Context
 
+_NOT_UTF8 = re.compile('[\udc80-\udcff]')
 STANDARD_INPUT = '-'
 DOCKERFILES = ('Dockerfile', 'dockerfile', 'Containerfile')
 
@@ -44,7 +47,7 @@ def text_of(file: str, directory: str) -> str:
             raise BuildError(f'{file} is a link that leads to no file')
         if os.path.exists(file) and not os.path.isfile(file):
             raise BuildError(f'{file} is not a regular file')
-    return dockerfile.decode(read(file, dockerfile.BYTES_MAX))
+    return dockerfile.decode(read(file, dockerfile.BYTES_MAX), 'standard input' if file == STANDARD_INPUT else file)
 
 
 def _lies_in(file: str, directory: str) -> bool:
@@ -63,7 +66,11 @@ def context(directory: str, file: str = STANDARD_INPUT) -> Context:
         lists.insert(0, f'{file}.dockerignore')
     found = next(filter(os.path.lexists, lists), '')
     text = text_of(found, directory) if found else ''
-    lines = [line for line in text.split('\n') if not line.startswith('#')]
+    lines = [line for line in re.split('[\r\n]', text) if not line.startswith('#')]
+    if garbled := next(filter(_NOT_UTF8.search, lines), ''):  # it would not match the file that it is meant for
+        raise BuildError(
+            f'{found}: the pattern {garbled.encode(errors="replace").decode()} is not UTF-8; {textfile.ADVICE}'
+        )
     try:
         Patterns(lines)
     except BuildError as e:

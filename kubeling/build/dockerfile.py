@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 
+from kcore import textfile
 from kubeling.build.errors import BuildError, errors_at_line
 
 BYTES_MAX = 1 << 20
@@ -96,11 +97,17 @@ class Instruction:
         return command + ''.join(f'\n{heredoc.raw}{heredoc.name}' for heredoc in self.heredocs)
 
 
-def decode(data: bytes) -> str:
-    """The text of a file as an editor saves it: with or without a byte order mark, with either line ending."""
+def decode(data: bytes, source: str = 'the file') -> str:
+    """The text of a file as an editor saves it: with or without a byte order mark, with either line ending.
+
+    As in Docker, a comment or a command may have bytes that are not UTF-8. Raises BuildError.
+    """
     if len(data) > BYTES_MAX:
         raise BuildError(f'the file has more than {BYTES_MAX} bytes')
-    return data.decode('utf-8-sig', 'surrogateescape').replace('\r\n', '\n')
+    try:
+        return textfile.decode(data, source, 'surrogateescape').replace('\r\n', '\n')
+    except textfile.NotUtf8 as e:
+        raise BuildError(str(e)) from None
 
 
 def parse(text: str) -> list[Instruction]:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from kcore import textfile
 from kcore.env import Env
 from kcore.ip import ip_address
 from knode.images.reference import parse_reference
@@ -85,8 +86,8 @@ def _configured_proxies(env: Env) -> dict[str, str]:
     """The default proxies in Docker's config.json. A file that cannot be read has none, and a pull reports it."""
     path = Path(os.environ.get('DOCKER_CONFIG') or Path.home() / '.docker', 'config.json')
     try:
-        config = manifests.decode_document(env.disk.read(path), 'file')
-    except OSError, ImageError:
+        config = manifests.decode_document(textfile.decode(env.disk.read(path), path).encode(), 'file')
+    except OSError, ImageError, textfile.NotUtf8:
         return {}
     default = manifests.object_at(manifests.object_at(config, 'proxies'), 'default')
     return {name: str(default[key]) for name, key in PROXIES.items() if default.get(key)}

@@ -14,7 +14,7 @@ from kcore.env import Env
 from kcore.meta.objects import Obj
 from knode.images.door.registry_settings import Login, dockerconfig, run_helper
 from knode.images.reference import DOCKER_HUB
-from knode.images.registry.manifests import decode_document, object_at
+from knode.images.registry.manifests import object_at
 from kubeling.build.errors import BuildError
 
 
@@ -55,8 +55,7 @@ def _others(config: Obj, host: str) -> Obj:
 
 def _read(env: Env) -> tuple[Path, Obj]:
     file = (dockerconfig.user_directory() / 'config.json').resolve()
-    text = env.disk.read(file).strip() if presence.exists(file) else b''
-    return file, decode_document(text or b'{}', f'file {file}')
+    return file, dockerconfig.read_config(env, file, f'file {file}') if presence.exists(file) else {}
 
 
 def _write(env: Env, file: Path, config: Obj) -> None:

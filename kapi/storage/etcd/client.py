@@ -11,6 +11,7 @@ from collections.abc import AsyncGenerator, Callable
 from kapi.storage.base import Compacted, FutureRevision, StorageError, StorageFull, StorageUnavailable, ValueTooLarge
 from kapi.storage.etcd import messages
 from kapi.storage.etcd.settings import Settings
+from kcore import textfile
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.etcd import messages as pb
@@ -228,10 +229,12 @@ class Client:
         file = self._settings.password_file
         assert file is not None
         try:
-            password = self._env.disk.read(file).rstrip(b'\r\n')
+            password = textfile.decode(self._env.disk.read(file), file, 'surrogateescape').rstrip('\r\n')
         except OSError as e:
             raise EtcdDenied(f'{file}: {e.strerror}') from e
-        request = messages.login_request(self._settings.user, password)
+        except textfile.NotUtf8 as e:
+            raise EtcdDenied(str(e)) from None
+        request = messages.login_request(self._settings.user, password.encode(errors='surrogateescape'))
         try:
             reply = await channel.unary(messages.AUTHENTICATE, request, self._metadata(messages.AUTHENTICATE))
             return str(pb.AuthenticateResponse.FromString(reply).token).encode()

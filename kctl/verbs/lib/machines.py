@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import click
 
 from kclient.blocking.errors import CommandError
-from kcore import imports
+from kcore import imports, textfile
 from kcore.env import Env
 from kcore.env.disk import FILE_BYTES_MAX, read_whole
 from kctl.verbs.lib.clusters import DATA_DIR, loaded, one_line_errors, require_outside
@@ -31,8 +31,10 @@ def secret_from(file: Path, option: str, what: str, env: Env) -> str:
             return str(click.prompt(what, hide_input=True, err=True)).strip()
         line = sys.stdin.buffer.readline(FILE_BYTES_MAX + 1)  # the next line may be another secret
         return read_whole(io.BytesIO(line), 'standard input', FILE_BYTES_MAX).decode('utf-8-sig').strip()
-    except (OSError, UnicodeDecodeError) as e:
+    except OSError as e:
         raise CommandError(f'{option}: {e}') from None
+    except UnicodeDecodeError as e:  # `textfile.decode` would refuse a NUL, which a backup's passphrase may have
+        raise CommandError(str(textfile.NotUtf8(option, e.start))) from None
 
 
 def machine_in(data_dir: Path, env: Env, *, server: bool = False) -> MachineLayout:

@@ -16,7 +16,7 @@ from kclient.blocking.errors import CommandError
 from kcore.meta import names
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import flags
-from kubeling.files import read_argument_file
+from kubeling.files import read_argument_file, read_argument_text
 
 options: Callable[[Any], Any] = flags.together(
     click.option('--from-literal', 'literals', multiple=True, help='key=value; may be repeated.'),
@@ -132,10 +132,7 @@ def _entries(asked: dict[str, Any]) -> Iterator[tuple[str, bytes]]:
 
 
 def _variables(name: str) -> Iterator[tuple[str, bytes]]:
-    try:
-        text = read_argument_file(Path(name)).decode('utf-8-sig')
-    except UnicodeDecodeError as e:
-        raise CommandError(f'env file {name} is not UTF-8: {e.reason} at byte {e.start}') from None
+    text = read_argument_text(Path(name))
     for line in (line.removesuffix('\r').lstrip() for line in text.split('\n')):
         if line and not line.startswith('#'):
             key, equals, value = line.partition('=')

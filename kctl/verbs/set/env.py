@@ -11,7 +11,7 @@ from kcore.meta.objects import Obj, name_of
 from kctl.verbs.lib import flags, targets, values
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.set.updating import CONTAINERS, OPTIONS, containers_of, update
-from kubeling.files import read_input
+from kubeling.files import read_argument_text
 
 REFERENCES = {'ConfigMap': 'configMapKeyRef', 'Secret': 'secretKeyRef'}
 
@@ -73,7 +73,7 @@ def _parse(changes: list[str]) -> tuple[list[Obj], set[str]]:
     removed = set()
     for text in changes:
         if text == '-':
-            given = read_input().decode('utf-8-sig', 'surrogateescape')
+            given = read_argument_text(None)
             lines = (line.partition('#')[0] for line in given.splitlines())
             pairs += [values.pair(line, 'environment variable') for line in lines if '=' in line]
         elif '=' in text or not text.endswith('-'):

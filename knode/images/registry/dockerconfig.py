@@ -13,6 +13,7 @@ from pathlib import Path
 import orjson
 import structlog
 
+from kcore import textfile
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from knode.images.children import run
@@ -107,9 +108,18 @@ def _podman_files() -> list[Path]:
     return [file for file in files if os.path.exists(file)]  # the folders may be another user's
 
 
+def read_config(env: Env, file: Path, what: str = 'file') -> Obj:
+    """Read a config.json or an auth.json, which may be empty. Raises ImageError, OSError."""
+    try:
+        text = textfile.decode(env.disk.read(file), f'the {what}')
+    except textfile.NotUtf8 as e:
+        raise ImageError(str(e)) from None
+    return decode_document(text.strip().encode() or b'{}', what)
+
+
 async def _of_file(env: Env, file: Path, hosts: Sequence[str]) -> Keyring:
     try:
-        config = decode_document(env.disk.read(file), 'file')
+        config = read_config(env, file)
     except FileNotFoundError:
         return Keyring()
     except (OSError, ImageError) as e:

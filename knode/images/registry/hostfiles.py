@@ -9,6 +9,7 @@ from pathlib import Path
 
 from yarl import URL
 
+from kcore import textfile
 from kcore.env import Disk
 from kcore.meta.objects import Obj
 from knode.images.registry.hosts import Endpoint, Hosts
@@ -70,7 +71,7 @@ class NodeHosts(Hosts):
     def _mirrors_of(self, host: str) -> tuple[str, ...]:
         for file in (self.folder / host / FILE, self.folder / ANY_HOST / FILE):
             try:
-                return mirrors_in(self.disk.read(file).decode())
+                return mirrors_in(textfile.decode(self.disk.read(file), 'the file'))
             except FileNotFoundError:
                 continue
             except (OSError, ValueError) as e:

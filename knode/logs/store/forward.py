@@ -4,6 +4,7 @@ import asyncio
 from functools import partial
 from typing import NoReturn
 
+from kcore import textfile
 from kcore.backoff import Backoff
 from kcore.bad_setting import BadSetting
 from kcore.env import Env
@@ -81,7 +82,8 @@ class LogForwarder:
     def _headers(self) -> dict[str, str]:
         """The request headers. Their file is read for each request, so that a token can be replaced."""
         path = self._config.log_forward_headers_file
-        pairs = [line.partition(':') for line in self._env.disk.read(path).decode().splitlines()] if path else []
+        text = textfile.decode(self._env.disk.read(path), path) if path else ''
+        pairs = [line.partition(':') for line in text.splitlines()]
         if any(name.strip() and not colon for name, colon, _ in pairs):
             raise ValueError(f'each line of {path} must be NAME: VALUE')
         given = {name.strip(): value.strip() for name, colon, value in pairs if colon}

@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from kcore import cron
+from kcore import cron, textfile
 from kcore.env import Env
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
@@ -50,8 +50,10 @@ def passphrase_of(layout: Layout, env: Env) -> str:
     """The passphrase of scheduled backups. Raises ClusterError."""
     try:
         found = env.disk.read(Path(layout.settings.backup_passphrase_file)).decode('utf-8-sig').strip()
-    except (OSError, UnicodeDecodeError) as e:
+    except OSError as e:
         raise ClusterError(f'--backup-passphrase-file: {e}.') from None
+    except UnicodeDecodeError as e:
+        raise ClusterError(f'{textfile.NotUtf8("--backup-passphrase-file", e.start)}.') from None
     if not found:
         raise ClusterError(f'--backup-passphrase-file: {layout.settings.backup_passphrase_file} is empty.')
     return found

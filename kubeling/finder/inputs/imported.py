@@ -64,10 +64,9 @@ def kuttl_steps(folder: Path, namespace: str, remarks: list[str]) -> list[Step]:
 def _kuttl_objects(file: Path, namespace: str) -> list[Obj]:
     if not file.name.endswith('.gotmpl.yaml'):
         return objects_in(file.parent, file.name) if read_documents(file) else []
+    template = files.read_argument_text(file)
     try:
-        text = gotemplate.render(
-            files.read_argument_file(file).decode(errors='replace'), {'Namespace': namespace, 'Vars': {}}
-        )
+        text = gotemplate.render(template, {'Namespace': namespace, 'Vars': {}})
     except CommandError as e:
         raise UsageError(f'{file}: {e}; a template has .Namespace here, but no .Vars and no sprig functions') from None
     return [manifest.obj for manifest in manifests.parse(text.encode(), str(file))]

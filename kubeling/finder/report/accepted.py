@@ -9,7 +9,7 @@ from kubeling import files
 def read(path: Path) -> dict[str, str]:
     """The reason for each accepted id. Raises CommandError."""
     reasons = {}
-    for number, line in enumerate(files.read_argument_file(path).decode('utf-8-sig', 'replace').splitlines(), 1):
+    for number, line in enumerate(files.read_argument_text(path, 'replace').splitlines(), 1):
         entry, _, reason = line.partition('#')
         words = entry.split()
         if len(words) > 1:

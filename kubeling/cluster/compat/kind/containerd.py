@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from kcore import textfile
 from kcore.meta.objects import Obj
 from kcore.meta.patch.merge import merge_patch
 from knode.images.door.registry_settings import FILE, servers_in, without_version
@@ -98,7 +99,7 @@ class Registries:
 
     def _read_hosts(self, host: str, file: Path) -> None:
         try:
-            servers = servers_in(files.read_argument_file(file).decode(), host)
+            servers = servers_in(textfile.decode(files.read_argument_file(file), 'the file'), host)
         except ValueError as e:
             raise ClusterError(f'{file}: {e}.') from None
         for url, entry in servers.items():

@@ -404,7 +404,7 @@ async def test_a_webhook_gets_the_inline_certificate_and_the_current_token_file(
     (tmp_path / 'token').write_text('old')
     async with server(echo, tls) as port:
         remote = remote_client(kubeconfig(tmp_path / 'k', f'https://127.0.0.1:{port}', authority, user))
-        (tmp_path / 'token').write_text('new\n')
+        (tmp_path / 'token').write_text('new\r\n', encoding='utf-8-sig')
         assert await remote.post({}) == {'name': 'caller', 'token': 'Bearer new'}
         await remote.close()
 

@@ -29,7 +29,7 @@ def no_pauses(monkeypatch):
 async def forwarding(node: Node, name: str, path: str, handle):
     """Run a forwarder to this handler. The block ends when the target has all lines."""
     headers = node.root / 'headers'
-    headers.write_text('Authorization: ApiKey a:b\n\n')
+    headers.write_text('Authorization: ApiKey a:b\r\n\r\n', encoding='utf-8-sig')
     async with server(handle) as port:
         url = {f'log_forward_{name}': f'http://127.0.0.1:{port}{path}'}
         config = NodeConfig(**CONFIG, **url, log_forward_headers_file=headers)
