@@ -31,7 +31,7 @@ from kcore.features.choice import RequestedChoice
 from kcore.tasks import causes
 from knode.images.door.directories import remove_tree, temporary_directory
 from knode.node.errors import os_text
-from kubeling.cluster import release
+from kubeling.cluster import pull_cache, release
 from kubeling.cluster.access import covered, environment, foreground
 from kubeling.cluster.access.addresses import target_of
 from kubeling.cluster.directory import lock, supervisors
@@ -256,6 +256,7 @@ class Throwaway:
 def _processes(
     layout: Layout, env: Env, progress: Progress, launched: Callable[..., AbstractContextManager[tuple[Layout, int]]]
 ) -> Iterator[_Started]:
+    os.environ.update(pull_cache.variables())  # this is the keeper, whose environment the nodes inherit
     owner, _open_until_exit = os.pipe()
     with (
         lock.exclusive_lock(layout, env) as held,

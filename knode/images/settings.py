@@ -1,6 +1,7 @@
 """Builds the image store from the node's settings."""
 
 from functools import partial
+from pathlib import Path
 
 from kcore.env import Env
 from knode.images.registry.dockerconfig import user_directory
@@ -48,6 +49,7 @@ def open_images(config: NodeConfig, env: Env, network: NodeNetwork | None = None
             hosted,
             remote,
             config.registry_login_file,
+            Path(config.pull_cache) if config.pull_cache else None,
         ),
     )
     at_once = 1 if config.serialize_image_pulls else config.max_parallel_image_pulls

@@ -217,6 +217,9 @@ class NodeConfig(Config):
     image_dir: Path | None = Field(
         None, description='Directory for image layers; default: in --data-dir. Local nodes of one user can share it.'
     )
+    pull_cache: str = Field(
+        '', description="Directory in which a user's clusters share their downloads. Test clusters set this."
+    )
     serialize_image_pulls: bool = Field(True, description='Pull one image at a time.')
     max_parallel_image_pulls: int = Field(
         0, ge=0, description='Maximum concurrent pulls with --no-serialize-image-pulls; 0: no limit.'

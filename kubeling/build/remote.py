@@ -109,7 +109,7 @@ class Remote:
         """The digest that a tag names now."""
 
         async def ask(repository: Repository) -> str:
-            told = await current_digest(repository, name)
+            told = await current_digest(repository, name.target)
             return told or manifests.digest_of(await repository.document(f'manifests/{name.target}'))
 
         try:

@@ -16,6 +16,7 @@ from typing import Any
 
 from kcore.env import Env, RealDisk
 from kcore.features.gates import DEFAULT
+from kubeling.cluster import pull_cache
 from kubeling.cluster.access.environment import child_environment
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import CONTROL_PLANE_VARIABLE, PRIVATE, PROGRAMS_VARIABLE, UPSTREAM
@@ -112,10 +113,11 @@ class LocalCluster:
         said = self.kctl('chaos', verb, *(f'--{name}={value}' for name, value in options.items() if value), '--', who)
         return said.split()[0]
 
-    def _run(self, args: Sequence[str], stdin: str | None, limit_s: float) -> str:
+    def _run(self, args: Sequence[str], stdin: str | None, limit_s: float, **variables: str) -> str:
         argv = [sys.executable, '-P', '-m', 'kctl', *args]
+        environment = {**self.environment, **variables}
         done = subprocess.run(  # noqa: S603 — our own program
-            argv, env=self.environment, input=stdin, capture_output=True, text=True, check=False, timeout=limit_s
+            argv, env=environment, input=stdin, capture_output=True, text=True, check=False, timeout=limit_s
         )
         if done.returncode:
             raise failure_of_command(f'kctl {" ".join(args)}: {done.stderr or done.stdout}')
@@ -182,7 +184,7 @@ def local_cluster(
     with test_folder() as folder:  # its removal ends what may still run
         made = LocalCluster(folder / 'cluster')
         where = ('--data-dir', str(made.data))
-        made._run(('cluster', 'up', *where, *shape, *flags), None, limit_s)
+        made._run(('cluster', 'up', *where, *shape, *flags), None, limit_s, **pull_cache.variables())
         with guarding.guarded(made.kubeconfig, target=_target(made)):
             try:
                 with _as_default(made):

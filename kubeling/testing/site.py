@@ -27,6 +27,7 @@ from kcore.ip import IPV6, Family, IPRange, families_of, ip_range, ip_ranges, jo
 from kcore.settings import Config, explain
 from knode.agent import simulated_machine
 from knode.node.config import NodeConfig
+from kubeling.cluster import pull_cache
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import LOCALHOST, TEST_PORT_BASE, Layout
 from kubeling.cluster.settings.model import IP_FAMILIES, PRIVATE, SETTINGS
@@ -170,6 +171,7 @@ class Site:
             name,
             refuse_stand_ins=TEST_CLUSTERS.policy.refuses_stand_ins,
             gap_collection=outer_collection(),
+            pull_cache=pull_cache.directory() if self._shape.pods == 'process' else '',
             **devices,
         )
 

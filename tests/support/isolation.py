@@ -37,6 +37,6 @@ def _own_directories(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv('HOME', str(tmp_path_factory.mktemp('worker-home')))
         patch.chdir(tmp_path_factory.mktemp('worker-directory'))
-        for name in ('XDG_CACHE_HOME', 'XDG_CONFIG_HOME', 'XDG_DATA_HOME', 'KUBECONFIG'):
+        for name in ('XDG_CACHE_HOME', 'XDG_CONFIG_HOME', 'XDG_DATA_HOME', 'KUBECONFIG', 'KNODE_PULL_CACHE'):
             patch.delenv(name, raising=False)
         yield

@@ -174,6 +174,14 @@ class Repository:
         finally:
             answer.close()
 
+    async def has_blob(self, digest: str) -> bool:
+        """Whether a HEAD of a blob succeeds. A failure drops no login, since a blob's storage may allow only GET."""
+        try:
+            (await self._request('HEAD', f'blobs/{digest}', {}, lambda: None)).release()
+        except RegistryRefused, RegistryUnreachable:
+            return False
+        return True
+
     async def _authorized(
         self, method: str, url: URL, headers: Mapping[str, str], body: Callable[[], object]
     ) -> aiohttp.ClientResponse:

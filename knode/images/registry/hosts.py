@@ -9,6 +9,7 @@ from yarl import URL
 
 from kcore.ip import IPRange, ip_address, ip_range
 from knode.images.reference import DOCKER_HUB
+from knode.node.localhost import is_below_localhost
 
 HUB_ADDRESS = 'registry-1.docker.io'
 
@@ -79,8 +80,12 @@ class Hosts:
         return self.is_listed(url) or self.is_in_networks.get(url.raw_host or '', False)
 
     def may_have_either_scheme(self, endpoint: Endpoint) -> bool:
-        """Whether both HTTPS and HTTP are tried. A mirror has only the scheme of its URL."""
-        return not endpoint.stands_for and self.is_insecure(endpoint.url)
+        """Whether both HTTPS and HTTP are tried. A mirror has only the scheme of its URL.
+
+        A name below `.localhost` may be that of an Ingress, with a certificate that the machine trusts.
+        """
+        url = endpoint.url
+        return not endpoint.stands_for and (self.is_insecure(url) or is_below_localhost(url.host or ''))
 
     def plain(self, url: URL) -> bool:
         """Whether HTTP without TLS is allowed."""
@@ -92,7 +97,8 @@ async def addresses_of(name: str) -> list[str]:
 
     It has no deadline but the resolver's own, which repeats a question only after 5 s by default (resolv.conf(5)).
     """
-    rows = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
+    asked = 'localhost' if is_below_localhost(name) else name
+    rows = await asyncio.get_running_loop().getaddrinfo(asked, None, type=socket.SOCK_STREAM)
     return [str(row[4][0]) for row in rows]
 
 
@@ -113,4 +119,4 @@ def is_local(host: str) -> bool:
     try:
         return ip_address(host).is_loopback
     except ValueError:
-        return host == 'localhost'
+        return host == 'localhost' or is_below_localhost(host)

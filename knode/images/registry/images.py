@@ -15,6 +15,7 @@ from kcore.network.http import session
 from knode.images.catalogue import Image
 from knode.images.layers.store import LayerStore
 from knode.images.reference import Reference
+from knode.images.registry.cache import PullCache
 from knode.images.registry.client import RegistrySession
 from knode.images.registry.dockerconfig import docker_logins
 from knode.images.registry.hosts import Hosts
@@ -28,6 +29,7 @@ from knode.images.registry.routes import add_routes
 from knode.network.netns.node import NodeNetwork
 from knode.node.errors import ImageError
 from knode.node.linux import userns
+from knode.node.localhost import is_below_localhost
 from knode.runtime.shim.refusal import ImageRefusal, RefusalCause
 
 if TYPE_CHECKING:
@@ -55,6 +57,8 @@ class ImageSettings:
     """The cluster's own registry, if it is on another machine."""
     login_file: Path | None = None
     """The node's own logins, beside those of its user."""
+    pull_cache: Path | None = None
+    """The directory of the pull cache. The images of the cluster's own registry never get there."""
 
 
 class RegistryImages:
@@ -125,12 +129,12 @@ class RegistryImages:
     def hosted(self, reference: Reference) -> Hosted | None:
         """The cluster's own image registry if the reference points to it; otherwise None."""
         hosted = self.place.hosted
-        return hosted if hosted is not None and reference.host in hosted.hosts else None
+        return hosted if hosted is not None and _local_name(reference) in hosted.hosts else None
 
     def is_own(self, reference: Reference) -> bool:
         """Whether the name is one of the cluster's own registry, on whichever machine that is."""
         own = self.place.hosted or self.place.remote
-        return own is not None and reference.host in own.hosts
+        return own is not None and _local_name(reference) in own.hosts
 
     async def verify(self, reference: Reference) -> str:
         """Check the image's files, once in the life of the agent. Returns any damage, with its repair."""
@@ -155,7 +159,8 @@ class RegistryImages:
         hosts = [endpoint.host for endpoint in place.hosts.endpoints(reference.host)]
         keyring += await docker_logins(self._env, place.docker_config, hosts, place.login_file)
         web = RegistrySession(self._env, place.hosts, self._session())
-        puller = Puller(web, installer, place.architecture)
+        cache = PullCache.open(self._env, place.pull_cache) if place.pull_cache else None
+        puller = Puller(web, installer, place.architecture, cache)
         return _image(installer.store, reference, await puller.pull(reference, keyring, progress))
 
     async def why_not(self, reference: Reference) -> str:
@@ -179,6 +184,12 @@ class RegistryImages:
             assert self._http.connector is not None
             add_routes(self._http.connector, self.place.network)
         return self._http
+
+
+def _local_name(reference: Reference) -> str:
+    """The host and port of an image's registry, with `localhost` in place of a name below it."""
+    name, _, port = reference.host.rpartition(':')
+    return f'localhost:{port}' if is_below_localhost(name) else reference.host
 
 
 def _image(store: LayerStore, reference: Reference, stored: StoredImage) -> Image:

@@ -7,10 +7,12 @@ with `exec format error`. Nothing is downloaded for a tag that has not moved.
 import asyncio
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from knode.images.reference import Reference
 from knode.images.registry import manifests
+from knode.images.registry.cache import CachedDocuments, PullCache
 from knode.images.registry.client import RegistrySession, Repository
 from knode.images.registry.download import download
 from knode.images.registry.installer import Incoming, Installer
@@ -32,6 +34,7 @@ class Puller:
     installer: Installer
     architecture: str
     """The processor architecture by Go's name: amd64, arm64."""
+    cache: PullCache | None = None
 
     async def pull(self, reference: Reference, keyring: Keyring, progress: Progress) -> StoredImage:
         """Pull an image. Raises ImageError with containerd's wording."""
@@ -57,7 +60,8 @@ class Puller:
                 unchanged = await self._unchanged(repository, reference)
                 if unchanged:
                     return unchanged
-                resolved = await resolve(repository, reference, self.architecture)
+                documents = CachedDocuments(self.cache, repository) if self.cache else repository
+                resolved = await resolve(documents, reference, self.architecture)
             except RegistryUnreachable as e:
                 unreachable = str(e)
             except RegistryRefused as e:
@@ -84,7 +88,7 @@ class Puller:
         stored = records.find(reference)
         if stored is None or self.installer.missing(stored.chain):
             return None
-        current = f'{reference.name}@{await current_digest(repository, reference)}'
+        current = f'{reference.name}@{await current_digest(repository, reference.target)}'
         if current not in stored.digests or stored not in records.all():
             return None
         return records.allow(stored, reference.name, repository.marks)
@@ -95,11 +99,12 @@ class Puller:
         manifest = resolved.manifest
         chain = manifests.chain_ids(resolved.config.diff_ids)
         slots = asyncio.Semaphore(DOWNLOADS_MAX)
+        get = self.cache.download if self.cache else partial(download, self.web.env)
 
         async def fetch(index: int) -> Path:
             path = self.installer.store.blob(chain[index], manifest.layers[index].digest)
             async with slots:
-                await download(self.web.env, repository, manifest.layers[index], path, progress.add)
+                await get(repository, manifest.layers[index], path, progress.add)
             return path
 
         image = StoredImage(manifest.config.digest, resolved.config, chain, manifest.size)

@@ -48,10 +48,10 @@ async def resolve(repository: Documents, reference: Reference, architecture: str
     return Resolved(digest, manifest, config, text)
 
 
-async def current_digest(repository: Repository, reference: Reference) -> str:
-    """The digest of a name by a HEAD request, which Docker Hub does not count as a pull. Empty if it is not given."""
+async def current_digest(repository: Repository, target: str) -> str:
+    """The digest of a manifest by a HEAD request, which Docker Hub does not count as a pull. Empty if not given."""
     try:
-        answer = await repository.request('HEAD', f'manifests/{reference.target}', {'Accept': manifests.ACCEPTED})
+        answer = await repository.request('HEAD', f'manifests/{target}', {'Accept': manifests.ACCEPTED})
     except RegistryRefused as e:
         if e.status in BUSY:
             raise

@@ -13,6 +13,7 @@ from typing import cast
 import structlog
 
 from knode.network.netns.owners import TCP_LISTEN, Endpoint, socket_of
+from knode.node.localhost import is_below_localhost
 from kubeling.build.registry.errors import Refusal
 
 log = structlog.get_logger('kctl.registry')
@@ -72,5 +73,6 @@ def refuse_pages(headers: Mapping[str, str], names: Sequence[str] = ()) -> None:
     if 'Origin' in headers or headers.get('Sec-Fetch-Site', 'none') != 'none':
         raise Refusal(403, 'DENIED', 'this registry does not serve web pages')
     allowed = (*names, *_NAMES)
-    if re.sub(r':\d+\Z', '', headers.get('Host', '')).lower() not in allowed:
+    name = re.sub(r':\d+\Z', '', headers.get('Host', '')).lower()
+    if name not in allowed and not is_below_localhost(name):
         raise Refusal(403, 'DENIED', f'this registry answers only to the names {", ".join(allowed)}')

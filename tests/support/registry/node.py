@@ -2,6 +2,7 @@
 
 import os
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import aiohttp
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from kcore.env import Env
 from knode.images.layers.store import LayerStore
 from knode.images.reference import parse_reference
+from knode.images.registry.cache import PullCache
 from knode.images.registry.client import RegistrySession
 from knode.images.registry.hosts import Hosts
 from knode.images.registry.installer import Installer
@@ -16,6 +18,7 @@ from knode.images.registry.keyring import Keyring
 from knode.images.registry.progress import Progress
 from knode.images.registry.puller import Puller
 from knode.images.registry.records import Records
+from knode.images.registry.routes import add_routes
 from knode.node.linux.userns import UserIdMode
 from tests.support.registry.content import Content
 from tests.support.registry.server import RegistryServer
@@ -36,6 +39,7 @@ class Node:
     ids: UserIdMode = UserIdMode.ROOT if os.geteuid() == 0 else UserIdMode.SINGLE
     name: str = 'node-1'
     hosts: Hosts = field(default_factory=Hosts)
+    pull_cache: Path | None = None
 
     async def __aenter__(self):
         env = Env.real()
@@ -44,7 +48,10 @@ class Node:
         self.records = Records(env, self.root, self.name)
         self.records.load()
         self.http = aiohttp.ClientSession(auto_decompress=False)
-        self.puller = Puller(RegistrySession(env, self.hosts, self.http), Installer(self.store, self.records), 'amd64')
+        add_routes(self.http.connector, None)
+        cache = self.pull_cache and PullCache.open(env, self.pull_cache)
+        web = RegistrySession(env, self.hosts, self.http)
+        self.puller = Puller(web, Installer(self.store, self.records), 'amd64', cache)
         return self
 
     async def __aexit__(self, *_):

@@ -42,6 +42,8 @@ class RegistryServer:
         self.manners = Manners()
         self.requests: list[tuple[str, dict[str, str]]] = []
         """The path and headers of each request received."""
+        self.sent: list[str] = []
+        """The path of each GET that was answered with a manifest or a blob."""
         self.serving_blob: Callable[[str], object] = lambda digest: None
         """Called before each blob is sent. A test can block in it."""
         self._http = ThreadingHTTPServer(('127.0.0.1', port), _Handler)
@@ -147,6 +149,8 @@ class _Handler(BaseHTTPRequestHandler):
         return self._answer(206 if begin else 200, data[begin:])
 
     def _answer(self, status: int, body: bytes, headers: dict[str, Any] | None = None) -> None:
+        if self.command == 'GET' and status < 300 and _PATH.fullmatch(urlsplit(self.path).path):
+            self.registry.sent.append(self.path)
         self.send_response(status)
         for name, value in {'Content-Length': str(len(body)), **(headers or {})}.items():
             self.send_header(name, value)

@@ -155,11 +155,12 @@ async def test_without_a_sandbox_a_refusing_node_runs_nothing_and_says_how_to_al
 async def test_a_pull_gets_no_more_rights_than_its_container(node):
     confined = await node('baseline')
     free = await node('')
-    for image in ('localhost:5000/app', 'localhost:6455/app', 'registry.test/app'):
+    for image in ('localhost:5000/app', 'localhost:6455/app', 'registry.localhost:6455/app', 'localhost.test/app'):
         confined.pull_rights({'image': image})
     free.pull_rights({'image': '127.0.0.1:8080/app'})
-    with pytest.raises(ImageError, match='--insecure-registries'):
-        confined.pull_rights({'image': '127.0.0.1:8080/app'})
+    for host in ('127.0.0.1:8080', 'registry.localhost:8080', 'a.B.LocalHost'):
+        with pytest.raises(ImageError, match='--insecure-registries'):
+            confined.pull_rights({'image': f'{host}/app'})
     only_chown = {'capabilities': {'drop': ['ALL'], 'add': ['CHOWN']}}
     assert free.pull_rights({'image': 'venv:/r.txt', 'securityContext': only_chown}) == (0,)
     with pytest.raises(ImageError, match='pip would run as root'):

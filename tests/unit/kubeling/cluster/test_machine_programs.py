@@ -117,6 +117,12 @@ async def test_a_test_cluster_with_real_pods_runs_them_only_on_request(options, 
         assert (site.api_config().machine_programs, site.node_config('node-1').programs) == (expected, expected)
 
 
+async def test_the_nodes_of_a_test_cluster_with_real_pods_share_their_pulls():
+    with ExitStack() as cleanup:
+        site = Site(Shape(nodes=1, pods='process', pod_network='loopback'), cleanup)
+        assert site.node_config('node-1').pull_cache == os.path.expanduser('~/.cache/kubeling/pulls')
+
+
 def test_a_wrong_keyword_is_a_mistake_of_the_user():
     with pytest.raises(UsageError, match='machine_programs must be "allow" or "refuse"'):
         Cluster(machine_programs='yes')
