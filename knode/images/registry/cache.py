@@ -22,6 +22,7 @@ from typing import BinaryIO
 
 import structlog
 
+from kcore import presence
 from kcore.env import Env
 from knode.images.layers.lock import held
 from knode.images.registry import manifests
@@ -107,7 +108,7 @@ class PullCache:
         """The cache in a directory, which is created if it is missing; None if this user cannot have it there."""
         root = directory.absolute() / 'v1'
         try:
-            nearest = next(folder for folder in (root, *root.parents) if folder.exists())
+            nearest = next(folder for folder in (root, *root.parents) if presence.exists(folder))
             # With sudo, the home folder may be another user's, who could not remove root's files.
             if nearest.stat().st_uid not in {os.geteuid(), 0}:
                 raise PermissionError(f'{nearest} belongs to another user')
