@@ -11,7 +11,7 @@ from kclient.blocking.errors import CommandError
 from kclient.blocking.jointokens import ROSTER_ENTRY
 from kcore import code_copy, imports
 from kcore.env import Env
-from kctl.verbs.lib.clusters import AGENT_DATA, DIRECTORY, one_line_errors, require_started
+from kctl.verbs.lib.clusters import agent_data, data_dir_option, one_line_errors
 from kctl.verbs.lib.machines import install, options_follow_subcommand, secret_from
 from kctl.verbs.lib.settings import configurable, settings_options
 from kctl.verbs.lib.suggestions import SuggestingGroup
@@ -44,13 +44,9 @@ MOVED = click.option(
 @TOKEN
 @TOKEN_FILE
 @MOVED
-@click.option(
-    '--data-dir',
-    type=DIRECTORY,
-    default=AGENT_DATA,
-    callback=require_started,
-    show_default=True,
-    help='Where the node keeps its credentials and pods.',
+@data_dir_option(
+    agent_data,
+    'Where the node keeps its credentials and pods. Default: that for which .kubeling-agent stands.',
 )
 @click.option(
     '--listen', '--address', default='', help='HOST[:PORT] of the kubelet API; the host is the address of the node.'

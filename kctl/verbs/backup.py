@@ -1,7 +1,6 @@
 """`kctl backup` and `kctl restore`."""
 
 import asyncio
-import shlex
 import sys
 from pathlib import Path
 
@@ -11,7 +10,7 @@ from kcore import imports
 from kcore.counts import counted
 from kcore.env import Env
 from kctl.verbs.lib import forwarding
-from kctl.verbs.lib.clusters import DATA_DIR, NEW_FILE, NOT_EMPTY, data_dir_option, loaded, one_line_errors
+from kctl.verbs.lib.clusters import DATA_DIR, NEW_DATA_DIR, NEW_FILE, NOT_EMPTY, loaded, one_line_errors
 from kctl.verbs.lib.machines import machine_in, require_usable
 from kctl.verbs.lib.passphrases import PASSPHRASE_FILE, passphrase
 from kctl.verbs.lib.session import warn
@@ -67,7 +66,7 @@ def backup(file: Path, data_dir: Path, passphrase_file: Path | None, *, volumes:
 
 @click.command()
 @click.argument('file', type=click.Path(exists=True, dir_okay=False, path_type=Path))
-@data_dir_option(Path('.kubeling'))
+@NEW_DATA_DIR
 @PASSPHRASE_FILE
 @click.option('--name', type=NOT_EMPTY, help='Name of this machine. Default: the host name.')
 @click.option(
@@ -106,7 +105,7 @@ def restore(
     """Recreate a cluster from a backup, with this machine as its only server."""
     with imports.quickly():
         from kubeling.cluster.archives.backup import restore as restoring  # noqa: PLC0415
-        from kubeling.cluster.directory import intact  # noqa: PLC0415
+        from kubeling.cluster.directory import hints, intact  # noqa: PLC0415
         from kubeling.cluster.directory.lock import exclusive_lock  # noqa: PLC0415
         from kubeling.cluster.machines import launch  # noqa: PLC0415
         from kubeling.cluster.settings import configfile  # noqa: PLC0415
@@ -124,7 +123,7 @@ def restore(
             raise ClusterError(f'{data} holds a cluster; add --force to replace it, or name another --data-dir.')
         configfile.export(data, env)  # it may name the directory of volumes
         done = asyncio.run(restoring.restore(file, passphrase(passphrase_file, env, new=False), data, options, env))
-    start = f'Start it with: kctl {done.layout.command} --data-dir {shlex.quote(str(data_dir))}'
+    start = f'Start it with: kctl {done.layout.command}{hints.data_dir_option(done.layout)}'
     return print(
         *done.notes, f'The cluster is restored, with {counted(len(done.volumes), "volume")}. {start}', sep='\n'
     )

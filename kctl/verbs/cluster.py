@@ -16,11 +16,11 @@ from kctl.verbs import cluster_end, cluster_run
 from kctl.verbs.lib import flags
 from kctl.verbs.lib.clusters import (
     DATA_DIR,
+    NEW_DATA_DIR,
     NEW_FILE,
     NOT_EMPTY,
     OUTER_DATA_DIR,
     OUTER_SHOWN_DATA_DIR,
-    PLAIN_DATA_DIR,
     SHOWN_DATA_DIR,
     Verbs,
     from_options,
@@ -59,7 +59,7 @@ START_OPTIONS: Callable[[Any], Any] = flags.together(
 
 
 @command.command()
-@PLAIN_DATA_DIR
+@NEW_DATA_DIR
 @from_options
 @START_OPTIONS
 @one_line_errors
@@ -155,6 +155,7 @@ def _start(
 ) -> None:
     code_copy.enter()
     with imports.quickly():
+        from kubeling.cluster import signposts  # noqa: PLC0415
         from kubeling.cluster.access import user_kubeconfig  # noqa: PLC0415
         from kubeling.cluster.container import placement  # noqa: PLC0415
         from kubeling.cluster.directory import exposure, hints  # noqa: PLC0415
@@ -176,6 +177,7 @@ def _start(
             layout, found_pid = start_cluster(
                 data, request.given, env, progress, restart=restart, with_parent=with_parent, template=template
             )
+    signposts.write(layout, env, progress.say)
     url = ''
     if example:
         from kubeling.cluster.lifecycle.example import run_example  # noqa: PLC0415
@@ -217,7 +219,7 @@ def _url_of(example: str, layout: Layout) -> str:
 
 @command.command()
 @click.argument('machine', type=click.IntRange(1, 3))
-@PLAIN_DATA_DIR
+@NEW_DATA_DIR
 @one_line_errors
 @configurable
 @settings_options(Command.TERMINAL)
@@ -265,6 +267,14 @@ def kubeconfig(data_dir: Path, user: str | None, *, merge: bool) -> None:
         print(read_text(env.disk, layout.kubeconfig), end='')
     for warning in () if merge else git_warning(Path('/proc/self/fd/1'), "an administrator's key"):
         click.echo(warning, err=True)
+
+
+@command.command('dir')
+@OUTER_SHOWN_DATA_DIR
+@one_line_errors
+def dir_(data_dir: Path) -> None:
+    """Print the path of the cluster's data directory, which has its certificates and logs."""
+    print(loaded(data_dir, Env.real()).data)
 
 
 @command.command()

@@ -9,6 +9,7 @@ import click
 from kcore import imports
 from kcore.env import Env
 from kctl.verbs.lib.clusters import OUTER_DATA_DIR, elsewhere, one_line_errors
+from kctl.verbs.lib.questions import confirm
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import CONTAINER_FILE, Layout, MachineLayout
 
@@ -75,9 +76,10 @@ def down(data_dir: Path, *, all_: bool) -> None:
 def delete(data_dir: Path, *, yes: bool) -> None:
     """Stop the cluster and delete its data directory."""
     with imports.quickly():
+        from kubeling.cluster import signposts  # noqa: PLC0415
         from kubeling.cluster.access import user_kubeconfig  # noqa: PLC0415
         from kubeling.cluster.container import record  # noqa: PLC0415
-        from kubeling.cluster.directory import removal  # noqa: PLC0415
+        from kubeling.cluster.directory import projects, removal  # noqa: PLC0415
         from kubeling.cluster.lifecycle.down import down as stop  # noqa: PLC0415
 
     env = Env.real()
@@ -91,15 +93,20 @@ def delete(data_dir: Path, *, yes: bool) -> None:
         what = f'the cluster {layout.context}' if is_whole else 'the remains of a cluster'
         if isinstance(layout, MachineLayout):
             what = _announce_machine(layout, env)
-        click.confirm(f'Delete {what} and its data in {layout.data}, volumes included?', abort=True, err=True)
+        confirm(f'Delete {what} and its data in {layout.data}, volumes included?', '--yes')
     record.discard(layout.data, env)
     stop(layout, env, _say)
     user_kubeconfig.remove(layout, env)
     if layout.settings.storage:
         _say(f'The objects stay in {layout.settings.storage.partition("?")[0]}; delete them there to use it again.')
+    folder = projects.folder_of(layout.data, env)
     kept = removal.remove(
         layout.data, env, tuple(filter(None, (layout.settings.backup_dir, layout.settings.backup_copy_dir)))
     )
+    if folder:
+        if not kept:
+            projects.forget(layout.data, env)
+        signposts.remove(folder, env, _say)
     if kept:
         _say(f'The cluster is deleted. {layout.data} has other files, so these stay: {", ".join(kept)}')
     else:

@@ -10,6 +10,7 @@ import click
 
 from kclient.blocking.errors import CommandError
 from kctl.verbs.image_local import NAMES, PLATFORM_VARIABLE, QUIET, for_each, local_images
+from kctl.verbs.lib.questions import confirm
 from kctl.verbs.lib.session import Verb, say
 from knode.images.registry.manifests import decode_document
 from kubeling.build import descriptions
@@ -83,9 +84,11 @@ def rm(names: Sequence[str], *, force: bool) -> int:
 
 @click.command(cls=Verb)
 @click.option('-a', '--all', 'all_', is_flag=True, help='Remove those with names too.')
-@click.confirmation_option('-f', '--force', prompt='Remove the images?', help='Do not ask.')
-def prune(*, all_: bool) -> None:
+@click.option('-f', '--force', is_flag=True, help='Do not ask.')
+def prune(*, all_: bool, force: bool) -> None:
     """Remove the local images that have no name. `kctl image prune` frees their space."""
+    if not force:
+        confirm('Remove the images?', '--force')
     with local_images() as images:
         for image_id in sorted({image.id for name, image in list_images(images.cache) if all_ or not name}):
             say_lines(images.remove(image_id, force=True))

@@ -7,7 +7,7 @@ import click
 
 from kcore import imports
 from kcore.env import Env
-from kctl.verbs.lib.clusters import DATA_DIR, PLAIN_DATA_DIR, meant_data, one_line_errors
+from kctl.verbs.lib.clusters import DATA_DIR, DIRECTORY, SHOWN_HELP, meant_data, one_line_errors
 from kctl.verbs.lib.machines import machine_in, operations_in, options_follow_subcommand
 from kctl.verbs.lib.settings import settings_options
 from kctl.verbs.lib.suggestions import SuggestingGroup
@@ -17,11 +17,11 @@ from kubeling.text.durations import parse_seconds
 
 
 @click.group('machines', cls=SuggestingGroup, invoke_without_command=True, subcommand_metavar='[remove NAME]')
-@PLAIN_DATA_DIR
+@click.option('--data-dir', type=DIRECTORY, help=SHOWN_HELP)
 @click.option('-o', '--output', type=click.Choice(['json']), help='Also gives certificate expiry and clock offsets.')
 @click.pass_context
 @one_line_errors
-def command(ctx: click.Context, data_dir: Path, output: str | None) -> None:
+def command(ctx: click.Context, data_dir: Path | None, output: str | None) -> None:
     """Show the machines of the cluster, its leaders, and what may fail now. Run it on a server."""
     with imports.quickly():
         from kubeling.cluster.machines.report import show  # noqa: PLC0415

@@ -7,11 +7,7 @@ import click
 from kcore import code_copy, imports
 from kcore.env import Env
 from kctl.verbs.agent import MOVED, TOKEN, TOKEN_FILE, join_token, url
-from kctl.verbs.lib.clusters import (
-    NOT_EMPTY,
-    data_dir_option,
-    one_line_errors,
-)
+from kctl.verbs.lib.clusters import NEW_DATA_DIR, NOT_EMPTY, one_line_errors
 from kctl.verbs.lib.machines import install, options_follow_subcommand
 from kctl.verbs.lib.settings import completed, configurable, settings_options
 from kctl.verbs.lib.suggestions import SuggestingGroup
@@ -21,7 +17,7 @@ from kubeling.cluster.settings.systems import require_linux
 
 
 @click.group('server', cls=SuggestingGroup, invoke_without_command=True, subcommand_metavar='[install]')
-@data_dir_option(Path('.kubeling'))
+@NEW_DATA_DIR
 @click.option(
     '--join', type=NOT_EMPTY, metavar='URL', help='Join the cluster of this server. Default: start a new cluster.'
 )

@@ -18,6 +18,7 @@ from kcore.env import Env, RealDisk
 from kcore.features.gates import DEFAULT
 from kubeling.cluster import pull_cache
 from kubeling.cluster.access.environment import child_environment
+from kubeling.cluster.directory import projects
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import CONTROL_PLANE_VARIABLE, PRIVATE, PROGRAMS_VARIABLE, UPSTREAM
 from kubeling.folders import test_folder
@@ -50,7 +51,7 @@ class LocalCluster:
     @property
     def kubeconfig(self) -> Path:
         """The path of an administrator's kubeconfig."""
-        return self.data / 'kubeconfig'
+        return Layout(projects.data_of(self.data, Env.real())).kubeconfig
 
     @property
     def environment(self) -> Mapping[str, str]:

@@ -19,7 +19,7 @@ from kcore import presence
 from kcore.env import Env
 from kcore.meta.objects import Obj
 from kctl.verbs.lib import values
-from kctl.verbs.lib.session import Session, usual_files, warn
+from kctl.verbs.lib.session import Session, home_file, warn
 from kubeling.cluster.access import merging
 from kubeling.cluster.errors import ClusterError
 
@@ -32,7 +32,7 @@ class Store:
 
     def __init__(self, session: Session) -> None:
         self._env = Env.real()
-        paths = session.kubeconfig_files() or [usual_files()[-1]]
+        paths = session.kubeconfig_files() or [home_file()]
         with _as_command_errors():
             self.files = KubeFiles(paths, self._env, missing_ok=True)
         self.default_file = next((path for path in paths if presence.exists(path)), paths[-1])

@@ -1,5 +1,6 @@
 """`kctl cluster list`: the clusters that run on this machine, and the user's stopped ones."""
 
+import contextlib
 import os
 from collections.abc import Callable
 from pathlib import Path
@@ -7,8 +8,10 @@ from typing import NamedTuple
 
 from kcore.env import Env
 from kcore.meta.times import human_duration
+from kubeling.cluster.access import user_kubeconfig
+from kubeling.cluster.compat.kind import clusters as kind
 from kubeling.cluster.container import record
-from kubeling.cluster.directory import known, started, supervisors
+from kubeling.cluster.directory import known, projects, started, supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import CONTAINER_FILE, Layout
 
@@ -20,6 +23,7 @@ class Row(NamedTuple):
     age: str
     state: str
     data: str
+    project: str = '-'
 
 
 HEADER = tuple(field.upper() for field in Row._fields)
@@ -28,10 +32,30 @@ HEADER = tuple(field.upper() for field in Row._fields)
 def rows(env: Env, say: Callable[[str], None]) -> list[Row]:
     """The running clusters, and then the others. `say` gets the reason for each unknown state."""
     running = supervisors.everywhere(env)
-    others = {*started.directories(env), *known.directories(env)} - {one.data for one in running}
+    others = _directories(env) - {one.data for one in running}
     found = [_of_supervisor(one, env) for one in running]
     found += [_of_directory(data, env, say) for data in sorted(others) if _has_cluster(data)]
+    of_data = {str(data): folder.parent for folder, data in projects.recorded(env).items()}
+    found = [row._replace(project=_project(of_data[row.data])) if row.data in of_data else row for row in found]
     return sorted(found, key=lambda row: (row.state != 'running', row))
+
+
+def _directories(env: Env) -> set[Path]:
+    """The directories that may have a cluster of this user.
+
+    Releases up to 0.8.0 recorded none. Theirs are found by kind's names, the user's kubeconfigs and the project.
+    """
+    found = {*started.directories(env), *known.directories(env), *projects.recorded(env).values()}
+    folders = map(projects.nearest(env).with_name, (projects.FOLDER.name, projects.AGENT_FOLDER.name))
+    found.update(folder.resolve() for folder in folders if _has_cluster(folder) and not projects.own_data(folder, env))
+    with contextlib.suppress(OSError, RuntimeError):  # a user without a readable home has no others
+        found.update(kind.data_of(name) for name in kind.names(env))
+        found.update(file.parent.parent.resolve() for file in user_kubeconfig.authorities(env))
+    return found
+
+
+def _project(directory: Path) -> str:
+    return str(directory) if os.path.isdir(directory) else f'{directory} (gone)'
 
 
 def _has_cluster(data: Path) -> bool:

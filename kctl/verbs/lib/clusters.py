@@ -16,11 +16,14 @@ from kcore.tasks import causes
 from kctl.verbs.lib import forwarding
 from kctl.verbs.lib.session import GlobalFlags
 from kctl.verbs.lib.suggestions import SuggestingGroup
-from kubeling.cluster.directory import started
+from kubeling.cluster.directory import projects, started
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import SHELL_VARIABLE, Layout
 
-AGENT_DATA = Path('.kubeling-agent')
+FOLDER_VARIABLE = 'KUBELING_PROJECT_FOLDER'
+"""Names the folder that takes the place of the nearest `.kubeling`. The scripts of a checkout set it."""
+_HELP = "The cluster's data, certificates and logs. Default: the project's, for which .kubeling stands"
+SHOWN_HELP = f"{_HELP}, or else that of the kubeconfig's cluster."
 _ADVICE = 'kctl.advice'
 """Key of `click.Context.meta`: a sentence to add to the command's error."""
 
@@ -60,71 +63,105 @@ def from_options[F: Callable[..., Any]](command: F) -> F:
 
 
 def data_dir_option[F: Callable[..., Any]](
-    default: Path | Callable[[], Path], also: str = '', meant: Callable[[click.Context, Path], Path] | None = None
+    choose: Callable[[click.Context, Path | None], Path], text: str = f'{_HELP}.'
 ) -> Callable[[F], F]:
-    """The option `--data-dir`. meant: may choose another directory."""
+    """The option `--data-dir`. choose: returns the data directory for its value, and may raise ClusterError."""
 
-    def chosen(ctx: click.Context, option: click.Parameter, data: Path) -> Path:
-        data = require_started(ctx, option, data)
-        return meant(ctx, data) if meant else data
+    def chosen(ctx: click.Context, _option: click.Parameter, named: Path | None) -> Path | None:
+        try:
+            return named if ctx.resilient_parsing else choose(ctx, named)
+        except ClusterError as e:
+            raise click.ClickException(str(e)) from None
 
-    text = f"The cluster's data, certificates and logs. Default: .kubeling{also}."
-    return click.option('--data-dir', type=DIRECTORY, default=default, help=text, callback=chosen)
-
-
-def require_started(ctx: click.Context, _option: click.Parameter, data: Path) -> Path:
-    """The callback of `--data-dir`. It refuses a default directory that this user has not started."""
-    is_default = ctx.get_parameter_source('data_dir') is click.core.ParameterSource.DEFAULT
-    if (
-        is_default
-        and not ctx.resilient_parsing
-        and not forwarding.data_inside()
-        and started.is_foreign(data, Env.real())
-    ):
-        raise click.ClickException(
-            f'you have not started {data} on this machine, and its files could run programs as you. '
-            f'If you trust it, add --data-dir {data}; after one start, that is no longer needed.'
-        )
-    return data
+    return click.option('--data-dir', type=DIRECTORY, help=text, callback=chosen)
 
 
-def _usual_data() -> Path:
-    usual = Path('.kubeling')
-    return AGENT_DATA if (AGENT_DATA / 'cluster.json').exists() and not (usual / 'cluster.json').exists() else usual
+def _usual_folder(env: Env) -> Path:
+    if named := os.environ.get(FOLDER_VARIABLE):
+        return Path(named)
+    folder = projects.nearest(env)
+    if folder.is_absolute():
+        print(f'Using the project {folder.parent}.', file=sys.stderr)
+    return folder
 
 
-def _data_of_kubeconfig(usual: Path, flags: GlobalFlags) -> Path | None:
-    """The directory of the kubeconfig's cluster, if flags select it or the usual directory has no cluster."""
+def _project_data(env: Env) -> Path:
+    """The data directory of the project's cluster, or of its agent if it has only that. Raises ClusterError."""
+    usual = _usual_folder(env)
+    folders = (usual, usual.with_name(projects.AGENT_FOLDER.name))
+    in_use = (one for one in folders if os.path.exists((projects.own_data(one, env) or one) / 'cluster.json'))
+    return projects.unnamed_data_of(next(in_use, usual), env)
+
+
+def _data_of_kubeconfig(flags: GlobalFlags, env: Env) -> Path | None:
     with imports.quickly():
         from kubeling.cluster.directory import supervisors  # noqa: PLC0415
 
-    env = Env.real()
-    here = usual.resolve()
-    is_in_use = (usual / 'cluster.json').exists() or any(one.data == here for one in supervisors.everywhere(env))
-    if is_in_use and not (flags.kubeconfig or flags.context):
+    return supervisors.data_of(flags.files(), flags.context, env)
+
+
+def _selected_data(ctx: click.Context, env: Env) -> Path | None:
+    """The directory of the cluster that --context or --kubeconfig select; None without them. Raises ClusterError."""
+    flags = ctx.find_object(GlobalFlags)
+    if not (flags and (flags.kubeconfig or flags.context)):
         return None
-    found = supervisors.data_of(flags.files(), flags.context, env)
-    return None if found == here else found
+    found = _data_of_kubeconfig(flags, env)
+    if found is None:
+        given = f'--context {flags.context}' if flags.context else f'--kubeconfig {flags.kubeconfig}'
+        raise ClusterError(
+            f'{given} leads to no data directory on this machine. Leave it out, or name the directory with '
+            '--data-dir; `kctl cluster list` shows them.'
+        )
+    print(f"Using the kubeconfig's cluster in {found}.", file=sys.stderr)
+    return found
 
 
-def meant_data(ctx: click.Context, usual: Path, *, only_shows: bool) -> Path:
-    """Choose the data directory on which a command acts.
+def _is_in_use(data: Path, env: Env) -> bool:
+    if (data / 'cluster.json').exists():
+        return True
+    with imports.quickly():
+        from kubeling.cluster.directory import supervisors  # noqa: PLC0415
+
+    return any(one.data == data.resolve() for one in supervisors.everywhere(env))
+
+
+def meant_data(ctx: click.Context, named: Path | None, *, only_shows: bool) -> Path:
+    """Choose the data directory on which a command acts. Raises ClusterError.
 
     A command that changes a cluster follows the kubeconfig only if flags select it. Otherwise a script's clean-up in
     an empty directory would stop whichever cluster the user's kubeconfig names.
     """
-    inside = forwarding.data_inside()
-    if inside:
+    env = Env.real()
+    if inside := forwarding.data_inside():
         return inside
-    flags = ctx.find_object(GlobalFlags) or GlobalFlags()
-    is_given = ctx.get_parameter_source('data_dir') is click.core.ParameterSource.COMMANDLINE
-    if is_given or ctx.resilient_parsing or not (found := _data_of_kubeconfig(usual, flags)):
+    if named:
+        return projects.data_of(named, env)
+    if selected := _selected_data(ctx, env):
+        return selected
+    usual = _project_data(env)
+    if _is_in_use(usual, env) or not (found := _data_of_kubeconfig(GlobalFlags(), env)):
         return usual
-    if only_shows or flags.kubeconfig or flags.context:
+    if only_shows:
         print(f"Using the kubeconfig's cluster in {found}.", file=sys.stderr)
         return found
     ctx.meta[_ADVICE] = f" For the kubeconfig's cluster, add --data-dir {shlex.quote(str(found))}"
     return usual
+
+
+def _data_to_start(ctx: click.Context, named: Path | None) -> Path:
+    """Choose the data directory of a command that may create a cluster. Raises ClusterError."""
+    env = Env.real()
+    if inside := forwarding.data_inside():
+        return named or inside
+    if not named and (selected := _selected_data(ctx, env)):
+        started.require(selected, env)
+        return selected
+    return projects.data_to_start(named or _usual_folder(env), env, is_named=bool(named))
+
+
+def agent_data(_ctx: click.Context, named: Path | None) -> Path:
+    """Choose the data directory of `kctl agent`. Several agents may run in the folders of one project."""
+    return projects.data_to_start(named or projects.AGENT_FOLDER, Env.real(), is_named=bool(named))
 
 
 def _forwarded[F: Callable[..., Any]](option: Callable[[Any], Any]) -> Callable[[F], F]:
@@ -142,18 +179,14 @@ def _forwarded[F: Callable[..., Any]](option: Callable[[Any], Any]) -> Callable[
     return decorate
 
 
-OUTER_DATA_DIR = data_dir_option(_usual_data, meant=partial(meant_data, only_shows=False))
+OUTER_DATA_DIR = data_dir_option(partial(meant_data, only_shows=False))
 """The option for commands that are not forwarded, because they act on the container itself."""
-OUTER_SHOWN_DATA_DIR = data_dir_option(
-    _usual_data,
-    ", or else that of the kubeconfig's cluster",
-    meant=partial(meant_data, only_shows=True),
-)
+OUTER_SHOWN_DATA_DIR = data_dir_option(partial(meant_data, only_shows=True), SHOWN_HELP)
 DATA_DIR = _forwarded(OUTER_DATA_DIR)
 SHOWN_DATA_DIR = _forwarded(OUTER_SHOWN_DATA_DIR)
 """The option for commands that change nothing."""
-PLAIN_DATA_DIR = data_dir_option(_usual_data)
-"""The option that ignores the kubeconfig, for commands that may create a cluster."""
+NEW_DATA_DIR = data_dir_option(_data_to_start)
+"""The option for commands that may create a cluster."""
 ALSO = {'create': 'up', 'start': 'up', 'stop': 'down', 'ls': 'list', 'remove': 'delete', 'rm': 'delete'}
 """The names that kind, k3d and minikube have for our verbs."""
 

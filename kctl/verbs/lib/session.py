@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -99,43 +98,29 @@ class GlobalFlags:
         )
 
     def files(self) -> list[Path]:
-        """The kubeconfig to use: --kubeconfig, $KUBECONFIG, ./.kubeling/kubeconfig or ~/.kube/config; empty if none.
+        """The kubeconfig to use: --kubeconfig, $KUBECONFIG, the project's or ~/.kube/config; empty if none.
 
         Raises CommandError.
         """
-        if self.kubeconfig:
-            return [Path(self.kubeconfig)]
-        named = [Path(p) for p in os.environ.get('KUBECONFIG', '').split(os.pathsep) if p]
-        if named:
-            return named
-        local, at_home = usual_files()
-        if os.path.exists(local):
-            _require_started(local)
-            return [local]
-        return [at_home] if at_home.exists() else []
+        with imports.quickly():  # only commands that need a kubeconfig pay for these
+            from kcore.env import Env  # noqa: PLC0415
+            from kubeling.cluster.directory import kubeconfigs  # noqa: PLC0415
+            from kubeling.cluster.errors import ClusterError  # noqa: PLC0415
+
+        env = Env.real()
+        names = [self.kubeconfig] if self.kubeconfig else os.environ.get('KUBECONFIG', '').split(os.pathsep)
+        try:
+            if named := [kubeconfigs.checked(Path(name), env) for name in names if name]:
+                return named
+            if local := kubeconfigs.of_project(env):
+                return [local]
+        except (ClusterError, ConfigError) as e:
+            raise CommandError(str(e)) from None
+        return [home_file()] if home_file().exists() else []
 
 
-def _require_started(kubeconfig: Path) -> None:
-    from kcore.env import Env  # noqa: PLC0415 — only commands that talk to a server pay for it
-    from kubeling.cluster.directory import started  # noqa: PLC0415
-
-    if started.is_foreign(kubeconfig.parent, Env.real()):
-        raise CommandError(
-            f'you have not started the cluster of {kubeconfig} on this machine, and that file could run programs as '
-            'you. Name the file to use with --kubeconfig or KUBECONFIG'
-        )
-
-
-def usual_files() -> tuple[Path, Path]:
-    return Path('.kubeling/kubeconfig'), Path.home() / '.kube' / 'config'
-
-
-def _advice_without_kubeconfig() -> str:
-    local = usual_files()[0]
-    for folder in Path.cwd().parents:
-        if os.path.exists(found := folder / local):
-            return f'for the cluster in {found.parent}, run `export KUBECONFIG={shlex.quote(str(found))}`'
-    return 'start a cluster with `kctl cluster up`'
+def home_file() -> Path:
+    return Path.home() / '.kube' / 'config'
 
 
 def _why_stopped(flags: GlobalFlags) -> str:
@@ -182,12 +167,11 @@ class Session:
             self.failures.append(e)
 
     def kubeconfig_files(self) -> list[Path]:
-        """The kubeconfig. It is named if kubectl would take another, as `kctl` does one directory further down."""
-        local, at_home = usual_files()
+        """The kubeconfig. It is named if kubectl would take another."""
         is_chosen = self.flags.kubeconfig or os.environ.get('KUBECONFIG')
         files = self.flags.files()
-        if not (is_chosen or self.is_quiet) and files == [local] and at_home.exists():
-            warn(f'Using {local}, where kubectl would use {at_home}. Set KUBECONFIG to choose.')
+        if not (is_chosen or self.is_quiet) and home_file().exists() and files != [home_file()]:
+            warn(f'Using {files[0]}, where kubectl would use {home_file()}. Set KUBECONFIG to choose.')
         return files
 
     @cached_property
@@ -208,10 +192,9 @@ class Session:
         except ConfigError as e:
             raise CommandError(str(e)) from None
         if found is None:
-            where = ' or '.join(map(str, usual_files()))
             raise CommandError(
-                'no kubeconfig: neither --kubeconfig nor KUBECONFIG is set, and there is no '
-                f'{where} ({_advice_without_kubeconfig()})'
+                'no kubeconfig: neither --kubeconfig nor KUBECONFIG is set, this project has no cluster, and there is '
+                f'no {home_file()} (start a cluster with `kctl cluster up`)'
             )
         return found
 

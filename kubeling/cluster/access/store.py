@@ -7,6 +7,7 @@ from kcore.env import Env
 from kcore.network.tls import BadCertificate, Identity
 from kstore.client import StoreClient
 from kstore.errors import Unreachable
+from kubeling.cluster.directory import projects
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.plan import STORE_CLIENT
 from kubeling.cluster.settings.layout import Layout
@@ -18,7 +19,7 @@ def connect_to_cluster(data_dir: str | os.PathLike[str], *, deadline_s: float = 
     It only reads that directory.
     """
     env = Env.real()
-    data = Path(data_dir).absolute()
+    data = projects.data_of(Path(data_dir), env).absolute()
     try:
         layout = Layout.load(data, env)
     except (ClusterError, OSError) as e:

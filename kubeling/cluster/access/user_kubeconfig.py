@@ -14,12 +14,13 @@ from kclient.kubefile import SECTIONS
 from kcore.env import Env
 from kcore.meta.objects import Obj, get_path
 from kubeling.cluster.access import merging
+from kubeling.cluster.directory import projects
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import CONTEXT_ALIAS
 from kubeling.cluster.plan import ADMIN
 from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.signposts import CA_FILE, name_files
 
-CA_FILE = 'ca.crt'
 _SHORT = re.compile(rf'{CONTEXT_ALIAS}(-\d+)?')
 
 
@@ -31,7 +32,7 @@ def _own_files() -> list[Path]:
 def merge(layout: Layout, env: Env) -> str:
     """Add the cluster and make it the current context. Returns a sentence. Raises ClusterError."""
     path = _own_files()[0]
-    if path == layout.kubeconfig:
+    if projects.data_of(path.parent, env) / path.name == layout.kubeconfig:
         return f'{path} is the kubeconfig of this cluster already.'
 
     def check(document: Obj) -> None:
@@ -57,11 +58,8 @@ def stale_entries(layout: Layout, env: Env) -> Iterator[str]:
         if _merged(layout, document):
             return
         for entry in document.get('clusters') or ():
-            file = Path(str(get_path(entry, 'cluster.certificate-authority')))
-            is_ours = str(entry.get('name')).startswith(f'{CONTEXT_ALIAS}-') and file.match(
-                f'{layout.pki.name}/{CA_FILE}'
-            )
-            if is_ours and get_path(entry, 'cluster.server') in layout.api_urls() and not os.path.exists(file):
+            file = _merged_authority(entry)
+            if file and get_path(entry, 'cluster.server') in layout.api_urls() and not os.path.exists(file):
                 yield (
                     f'{path}: {entry["name"]} refers to {file}, which is gone. If this cluster was moved from there, '
                     f'run `kctl cluster kubeconfig --merge --data-dir {shlex.quote(str(layout.data))}`.'
@@ -72,6 +70,22 @@ def stale_entries(layout: Layout, env: Env) -> Iterator[str]:
 def remove(layout: Layout, env: Env) -> None:
     """Take the cluster out of the user's kubeconfigs that have it. Raises ClusterError."""
     merging.remove(_own_files(), partial(_merged, layout), env)
+
+
+def authorities(env: Env) -> Iterator[Path]:
+    """Yield the CA files that the user's kubeconfigs name for merged clusters."""
+    for path in _own_files():
+        try:
+            document = merging.read(path, env)
+        except ClusterError:  # an unusable file has no entry that a client would find
+            continue
+        yield from filter(None, map(_merged_authority, document.get('clusters') or ()))
+
+
+def _merged_authority(entry: Obj) -> Path | None:
+    """The CA file of a kubeconfig's cluster, if `merge` may have written the entry."""
+    file = Path(str(get_path(entry, 'cluster.certificate-authority')))
+    return file if str(entry.get('name')).startswith(f'{CONTEXT_ALIAS}-') and file.match(f'pki/{CA_FILE}') else None
 
 
 def _merged(layout: Layout, document: Obj) -> merging.Entries:
@@ -106,12 +120,7 @@ def of_cluster(layout: Layout, env: Env) -> Obj:
 def entries(layout: Layout, env: Env) -> dict[str, list[Obj]]:
     """The cluster's entries by section, without the short names that all clusters share."""
     document = of_cluster(layout, env)
-    for entry in document['clusters']:
-        entry['cluster'].pop('certificate-authority-data', None)
-        entry['cluster']['certificate-authority'] = str(layout.pki / CA_FILE)
-    for entry in document['users']:
-        files = layout.pki / ADMIN.name
-        entry['user'] = {'client-certificate': f'{files}.crt', 'client-key': f'{files}.key'}
+    name_files(document, layout)
     return {section: [e for e in document[section] if not _SHORT.fullmatch(e['name'])] for section in SECTIONS}
 
 

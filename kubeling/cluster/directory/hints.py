@@ -7,6 +7,8 @@ import sys
 from pathlib import Path
 
 from kcore import presence
+from kcore.env import Env
+from kubeling.cluster.directory import projects
 from kubeling.cluster.settings.layout import CONTAINER_FILE, Layout
 from kubeling.cluster.settings.model import MACHINE_PROGRAMS_VARIABLE
 from kubeling.cluster.settings.systems import IS_LINUX
@@ -59,7 +61,10 @@ def allowing_programs(layout: Layout) -> str:
 
 def data_dir_option(layout: Layout) -> str:
     """The option that names this data directory, after a space; empty for the default one."""
-    return '' if layout.data == Path(os.getcwd()) / '.kubeling' else f' --data-dir {shlex.quote(str(layout.data))}'
+    env = Env.real()
+    folder = projects.nearest(env)
+    usual = projects.own_data(folder, env) or projects.absolute(folder)
+    return '' if layout.data == usual else f' --data-dir {shlex.quote(str(layout.data))}'
 
 
 def what_to_try(layout: Layout, *, hello: bool, url: str = '') -> str:

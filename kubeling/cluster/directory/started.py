@@ -14,6 +14,7 @@ from pathlib import Path
 from kcore import presence
 from kcore.env import Env
 from kcore.folders import user_folder
+from kubeling.cluster.errors import ClusterError
 
 LOCK_FILE = '.lock'
 
@@ -76,3 +77,12 @@ def is_foreign(data: Path, env: Env) -> bool:
         add(data, env)
         return False
     return not (os.geteuid() == 0 and os.environ.get('SUDO_UID') in {str(user) for user in users})
+
+
+def require(data: Path, env: Env) -> None:
+    """Raise ClusterError if a directory that the user has not named is foreign."""
+    if is_foreign(data, env):
+        raise ClusterError(
+            f'you have not started {data} on this machine, and its files could run programs as you. '
+            f'If you trust it, add --data-dir {data}; after one start, that is no longer needed.'
+        )

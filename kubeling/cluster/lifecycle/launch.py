@@ -17,7 +17,7 @@ from pathlib import Path
 from kcore import imports, interpreter, own_code
 from kcore.env import Env
 from knode.node.linux.host import close_all_but
-from kubeling.cluster import release
+from kubeling.cluster import release, signposts
 from kubeling.cluster.directory import claims, supervisors
 from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.directory.processes import call_oneself, redirect
@@ -54,6 +54,7 @@ def supervise(data: Path, given: Overrides, machine: int, env: Env) -> None:
         locked.enter_context(claims.address_lock())
         layout = ports.choose(layout, env, movable=False)
         components = prepare(layout, env, machine)
+        signposts.write(layout, env, say)
         terminal_supervisor.greet(layout, machine)
         report = partial(terminal_supervisor.report, env)
         _supervise(layout, f'server-{machine}', components, env, report, claimed=locked.close, machine=machine)

@@ -10,6 +10,7 @@ from kclient.certificates import validity_period
 from kclient.errors import AlreadyExists, ClientError
 from kcore.env.disk import read_text
 from kcore.meta.gvk import SECRETS
+from kubeling.cluster import signposts
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.lifecycle.registry import publish
 from kubeling.cluster.machines import holds, keys, members, programs
@@ -104,6 +105,7 @@ class ServerDuties:
         if self._urls != roster.urls() or not self._fresh[0] <= self._env.clock.wall() < self._fresh[1]:
             plan = ServerPlan(self._layout, self._env)
             plan.prepare()
+            signposts.write(self._layout, self._env, lambda text: log.warning('signpost not in order', why=text))
             self._fresh = plan.fresh()
             self._urls = roster.urls()
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from kcore.env import Env
 from knode.agent.discovery import Invitation, discover_cluster
-from kubeling.cluster import release
+from kubeling.cluster import release, signposts
 from kubeling.cluster.directory import claims, hints, intact, supervisors
 from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.directory.stopping import stop_leftovers
@@ -100,6 +100,8 @@ def run(start: Start, env: Env) -> None:
         plan.prepare()
         if not inherited:
             configfile.check(layout.data, plan.components(), env)
+        if layout.is_server:
+            signposts.write(layout, env, say)
         with (
             claims.held(layout, env),
             supervisors.post(layout, SUPERVISOR, env),

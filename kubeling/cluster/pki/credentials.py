@@ -80,10 +80,15 @@ def kubeconfig(
             }
         ],
     }
-    for context in document['contexts']:
-        if namespaces and namespaces.get(context['name']):
-            context['context']['namespace'] = namespaces[context['name']]
+    set_namespaces(document, namespaces or {})
     return goyaml.dump(document, sort_keys=False).encode()
+
+
+def set_namespaces(document: dict[str, Any], namespaces: Mapping[str, str]) -> None:
+    """Give a kubeconfig's contexts the result of `namespaces_in`."""
+    for context in document['contexts']:
+        if namespaces.get(context['name']):
+            context['context']['namespace'] = namespaces[context['name']]
 
 
 def namespaces_in(path: Path, env: Env) -> dict[str, str]:

@@ -10,6 +10,7 @@ import pytest
 from kcore.env import Env
 from kctl.main import main
 from knode.node.linux import userns
+from kubeling.cluster.directory import projects
 from kubeling.cluster.lifecycle import launch, preparation
 from kubeling.cluster.machines import launch as machine_launch
 from kubeling.cluster.machines import settings
@@ -66,7 +67,8 @@ def kctl(tmp_path, base, monkeypatch, capfd):
 
 @pytest.fixture
 def data(tmp_path):
-    return tmp_path / '.kubeling'
+    """The data directory that a start in `tmp_path` makes, and for which its `.kubeling` then stands."""
+    return projects.data_to_start(tmp_path / '.kubeling', ENV, is_named=False)
 
 
 def touch(folder, *names):
