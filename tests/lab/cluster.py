@@ -80,6 +80,6 @@ class LabCluster:
     @contextlib.contextmanager
     def api(self, machine: Machine, credentials_of: Machine | None = None) -> Iterator[Http]:
         """A client that, like kubectl, knows only the machine's balancer. Use it in this thread."""
-        access = load((credentials_of or machine).home / '.kubeling' / 'kubeconfig', Env.real())
+        access = load((credentials_of or machine).data() / 'kubeconfig', Env.real())
         with machine.network(), contextlib.closing(Http(replace(access, servers=access.servers[:1]), ())) as http:
             yield http

@@ -91,6 +91,13 @@ class Machine:
     def __repr__(self) -> str:
         return self.name
 
+    def data(self, folder: str = '.kubeling') -> Path:
+        """The data directory for which this folder of its home stands. It may have been removed."""
+        for record in self.home.glob('.local/share/kubeling/projects/*/.folder'):
+            if Path(record.read_text().strip()).name == folder:
+                return record.with_name(self.name if folder == '.kubeling' else folder.lstrip('.'))
+        return self.home / folder
+
     @property
     def pid(self) -> int:
         """The pid of the machine's init, as the host sees it."""

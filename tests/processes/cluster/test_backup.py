@@ -169,7 +169,7 @@ def test_the_volumes_of_a_server_and_an_agent_are_restored_on_a_machine_of_anoth
         kctl('image', 'load', image)
         assert values(partial(kctl, check=False)) == written
         kctl('wait', '--for=condition=Ready', 'pod/db-0', 'pod/db-1')
-        assert {file.stat().st_uid for file in fresh.home.glob('.kubeling/persistent-volumes/*/data/value')} == {1000}
+        assert {file.stat().st_uid for file in fresh.data().glob('persistent-volumes/*/data/value')} == {1000}
 
 
 def pod_with_two_claims(script, user):
@@ -327,7 +327,7 @@ def test_an_upgrade_that_is_killed_at_any_step_leaves_pods_running_and_a_unit_th
             for step in kctl.killed_at_each_step('upgrade', '--force'):
                 assert unit.read_text() in ([new] if is_requested else [old, new]), step
                 if is_requested:
-                    until(lambda: not (server.home / '.kubeling/run/upgrading').exists())
+                    until(lambda: not (server.data() / 'run/upgrading').exists())
                 is_requested |= 'os.rename' in step and 'upgrade.json' in step
                 unit.write_text(old)
         assert is_requested

@@ -111,4 +111,4 @@ def test_a_file_in_each_kind_of_claim_keeps_its_owner_and_mode(tmp_path, sandbox
         assert 'took over' in cluster.ready(machine)
         of('restored')('image', 'load', str(image))
         assert_files(of('restored'), *FILES)
-        assert not [*machine.home.glob('*/node-*/root/mnt/own')]
+        assert not [*machine.home.glob('**/node-*/root/mnt/own')]

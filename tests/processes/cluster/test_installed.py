@@ -4,6 +4,7 @@ import re
 import shutil
 import sys
 from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -100,7 +101,8 @@ def outlive(site, change, components, remedy):
     assert re.search(f'leader.*needs a restart.*{described}.*{remedy}', status, re.DOTALL), status
     assert 'has gone or changed' not in kctl('get', 'events', '-A')
     assert 'cluster has stopped.' in kctl('cluster', 'down')
-    logs = ''.join(log.read_text() for log in home.glob('.kubeling/logs/*.log'))
+    logs = ''.join(log.read_text() for log in Path(kctl('cluster', 'dir').strip()).glob('logs/*.log'))
+    assert logs
     assert re.findall(r'.*(?:ImportError|No module named|another release|died supervisor).*', logs) == []
 
 

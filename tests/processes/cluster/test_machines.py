@@ -270,7 +270,7 @@ def upgrade(s):
 def rotate_and_back_up(s):
     secret = {'metadata': {'name': 'kept'}, 'data': {'a': 'Yg=='}}
     s.call(s.km1, 'POST', '/api/v1/namespaces/default/secrets', secret)
-    shutil.copy(s.km2.home / '.kubeling' / 'kubeconfig', s.km2.home / 'old')
+    shutil.copy(s.km2.data() / 'kubeconfig', s.km2.home / 'old')
     s.type('rotate')
     assert s.km2.run('kctl', '--kubeconfig', 'old', 'get', 'nodes', check=False).returncode
     [pod] = (name for name, node in s.pods(s.km3, 'web').items() if node == 'km5')
@@ -315,7 +315,7 @@ def remove(s):
     def intrude(*flag):
         return s.km1.run(sys.executable, '-c', WITH_REMOVED_CERTIFICATES, '10.99.0.1', *flag).stdout
 
-    shutil.copytree(s.km3.home / '.kubeling' / 'pki', s.km1.home / 'pki-of-km3')
+    shutil.copytree(s.km3.data() / 'pki', s.km1.home / 'pki-of-km3')
     with ThreadPoolExecutor() as threads:
         watching = threads.submit(intrude, 'watching')
         until('the watch', lambda: watching.done() or (s.km1.home / 'watching').exists())
@@ -327,12 +327,12 @@ def remove(s):
 
 
 def remove_km3(s):
-    shutil.copy(s.km3.home / '.kubeling' / 'kubeconfig', s.km1.home / 'of-km3')
+    shutil.copy(s.km3.data() / 'kubeconfig', s.km1.home / 'of-km3')
     (s.km1.home / 'lasting').write_text(s.kctl(s.km3, 'cluster', 'kubeconfig', '--user', 'ada'))
     assert 'The API stops if km1 or km2 fails' in s.type('remove km3')
     assert 'km1' in s.kctl(s.km1, '--kubeconfig', 'lasting', 'get', 'nodes')
     assert s.processes[s.km3].wait(120) == 0
-    assert not (s.km3.home / '.kubeling' / 'pki').exists()
+    assert not (s.km3.data() / 'pki').exists()
     assert len(s.containers()) == 8
     assert 'Unauthorized' in s.kctl(s.km1, '--kubeconfig', 'of-km3', 'get', 'nodes', check=False)
 
@@ -355,7 +355,7 @@ def recover(s):
 
 def delete_a_living_node(s):
     s.call(s.km1, 'DELETE', '/api/v1/nodes/km5')
-    until('the agent', lambda: 'was deleted' in (s.km5.home / '.kubeling-agent/logs/node-1.log').read_text())
+    until('the agent', lambda: 'was deleted' in (s.km5.data('.kubeling-agent') / 'logs/node-1.log').read_text())
     assert 'km5' not in s.kctl(s.km1, 'get', 'nodes')
     s.kctl(s.km5, 'cluster', 'kill', 'node-1')
     until('its return', lambda: re.search('km5 +Ready', s.kctl(s.km1, 'get', 'nodes')))
@@ -407,7 +407,7 @@ def test_the_majority_keeps_serving_when_a_cut_off_server_is_recovered_by_force(
         assert [m['api'] for m in report['machines']] == ['separate', 'ok', 'ok', None]
         assert all(m['certificateExpires'] and abs(m['clockOffsetSeconds']) < 60 for m in report['machines'])
         assert 'km1 was recovered' in report['warnings'][0]
-        assert len(json.loads((km4.home / '.kubeling-agent/roster.json').read_text())['servers']) == 3
+        assert len(json.loads((km4.data('.kubeling-agent') / 'roster.json').read_text())['servers']) == 3
         cluster.kctl(km2, 'machines', 'remove', 'km1', '--force')
         cluster.kctl(km1, 'cluster', 'down')
         token = cluster.kctl(km2, '--kubeconfig=.kubeling/kubeconfig', 'token', 'create', '--role=server').strip()
@@ -429,7 +429,7 @@ def test_an_agent_inherits_settings_and_follows_changes_of_address(tmp_path):
             return json.loads(cluster.kctl(km1, 'get', 'node', name, '-o', 'json'))
 
         def agent_programs():
-            return json.loads((km2.home / '.kubeling-agent/cluster.json').read_text())['machine_programs']
+            return json.loads((km2.data('.kubeling-agent') / 'cluster.json').read_text())['machine_programs']
 
         assert {'a', 'kubeling.dev/no-pods'} <= {taint['key'] for taint in node('km1')['spec']['taints']}
         assert (node('km1')['status']['allocatable']['pods'], agent_programs()) == ('0', 'refuse')
@@ -486,7 +486,7 @@ def test_a_server_takes_over_a_directory_of_the_first_release(tmp_path):
         released('apply', '-f', '-', input=json.dumps(pod))
         released('wait', '--for=condition=Ready', 'pod/bare')
         released('cluster', 'down')
-        shutil.copy(km1.home / '.kubeling' / 'kubeconfig', km1.home / 'old')
+        shutil.copy(km1.data() / 'kubeconfig', km1.home / 'old')
         cluster.start(km1, 'kctl', 'server', '--data-dir', '.kubeling')
         cluster.ready(km1)
         assert released('--kubeconfig', 'old', 'get', 'nodes', '-o', 'name') == 'node/node-1\n'
@@ -535,7 +535,7 @@ def test_each_failed_join_is_explained_in_one_sentence(tmp_path):
                 assert done.returncode == 1, done.stderr
                 assert done.stderr.count('\n') == 1, done.stderr
                 assert expected in done.stderr, done.stderr
-        assert not list(km2.home.glob('*/cluster.json'))
+        assert not list(km2.home.rglob('cluster.json'))
 
 
 def test_machines_that_have_joined_need_no_anonymous_request(tmp_path):

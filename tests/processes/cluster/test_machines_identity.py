@@ -101,10 +101,10 @@ class Site(LabCluster):
     def clone(self, original, *, keeps_id):
         """Boot a new machine with a copy of a machine's disk, as after a power cut."""
         copy = self.lab.machine()
-        # A running machine replaces files meanwhile, which `cp` reports.
-        subprocess.run(['cp', '-a', *original.home.glob('.kubeling*'), copy.home], check=False)
         for folder in ('.kubeling', '.kubeling-agent'):  # a real copy has the same path, and so counts as started
-            if (copy.home / folder).exists():
+            if original.data(folder).exists():
+                # A running machine replaces files meanwhile, which `cp` reports.
+                subprocess.run(['cp', '-a', original.data(folder), copy.home / folder], check=False)
                 copy.run(sys.executable, '-c', MARK_AS_STARTED, folder)
         if keeps_id:
             copy.run('hostname', original.name)
@@ -136,7 +136,7 @@ def site(tmp_path):
 
 
 def contents(machine):
-    return {path: path.read_bytes() for path in (machine.home / AGENT).rglob('*') if path.is_file()}
+    return {path: path.read_bytes() for path in machine.data(AGENT).rglob('*') if path.is_file()}
 
 
 def test_a_clone_of_a_running_machine_is_refused_and_joins_as_its_message_says(site):
@@ -149,7 +149,7 @@ def test_a_clone_of_a_running_machine_is_refused_and_joins_as_its_message_says(s
     twin = site.clone(agent, keeps_id=True)
     twin.ip(f'route add unreachable {agent.address}')  # as a firewall does; only the Lease tells
     assert f'km2 already runs at {agent.address}' in site.refused(twin, 'agent', '--moved')
-    shutil.rmtree(twin.home / AGENT / 'pki')
+    shutil.rmtree(twin.data(AGENT) / 'pki')
     join = 'agent', '--server=km1:6443', '--name=other', '--token', site.token(server)
     assert 'has the volumes of the machine km2' in site.kctl(twin, *join, check=False)
 
@@ -275,7 +275,7 @@ def test_volumes_and_a_snapshot_are_restored_onto_a_new_disk_and_backups_are_com
     site.kctl(server, 'backup', 'cluster.backup')
     site.kctl(server, 'scale', 'statefulset/db', 'statefulset/shared', '--replicas=0')
     agent.kill()
-    shutil.rmtree(agent.home / AGENT)
+    shutil.rmtree(agent.data(AGENT))
     agent.boot()
     assert 'kctl volume restore CLAIM BACKUP' in site.kctl(server, 'machines', 'remove', 'km2', '--force')
     assert 'join a machine with `--name km2`' in site.kctl(

@@ -86,10 +86,11 @@ def test_the_pods_of_a_closed_terminal_move_and_a_killed_one_leaves_nothing(mac)
 def test_the_terminals_get_another_directory_beside_a_cluster_in_a_container(tmp_path):
     (tmp_path / 'scripts').mkdir()
     script = shutil.copy(ROOT / 'scripts' / 'server', tmp_path / 'scripts')
-    (tmp_path / 'scripts' / '_python.sh').write_text('root=.; bootstrap() { echo "$@"; }')
+    (tmp_path / 'scripts' / '_python.sh').write_text('root=.; bootstrap() { echo "$KUBELING_PROJECT_FOLDER" "$5"; }')
     assert './.kubeling 1' in subprocess.check_output([script, '1'], cwd=tmp_path, text=True)
     (tmp_path / '.kubeling').mkdir()
-    (tmp_path / '.kubeling' / 'container.json').touch()
+    (tmp_path / '.kubeling' / 'data-dir').write_text(f'{tmp_path}\n')
+    (tmp_path / 'container.json').touch()
     assert './.kubeling-terminals 1' in subprocess.check_output([script, '1'], cwd=tmp_path, text=True)
 
 

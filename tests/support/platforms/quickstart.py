@@ -36,7 +36,7 @@ SCRIPT = f"""
 set -ex
 export HOME=$(mktemp -d) KUBELING_IMAGE_SOURCES=catalogue
 cd
-trap '[ $? = 0 ] || {{ kctl get events; tail -n 20 .kubeling/logs/node-1.log; }}' EXIT
+trap '[ $? = 0 ] || {{ kctl get events; tail -n 20 $(kctl cluster dir)/logs/node-1.log; }}' EXIT
 kctl cluster up {SMALL}
 kctl image build -t app:1 "$0" >&2
 kctl apply -f "$0/app.yaml"

@@ -60,7 +60,7 @@ def test_a_cluster_with_a_damaged_file_can_be_stopped_and_deleted(kctl, data):
 )
 def test_delete_keeps_foreign_files_whose_names_look_like_those_of_a_cluster(kctl, data, before, after):
     touch(data, *before)
-    assert kctl('cluster up', NAMED).flags
+    assert kctl('cluster up').flags
     touch(data, *after)
     assert kctl('cluster delete -y').code == 0
     assert [name for name in (*before, *after) if not (data / name).exists()] == []
@@ -152,6 +152,7 @@ def test_paths_in_the_configuration_file_are_relative_to_it(kctl, tmp_path, data
     )
     assert kctl('cluster up --config my.yaml').flags
     monkeypatch.chdir('sub')
+    monkeypatch.setenv('XDG_DATA_HOME', os.path.expanduser('~/.local/share'))
     monkeypatch.setenv('HOME', '/home/ada')
     done = kctl('cluster up --data-dir ../.kubeling')
     layout = Layout.load(data, ENV)
@@ -166,7 +167,8 @@ def test_paths_in_the_configuration_file_are_relative_to_it(kctl, tmp_path, data
 
 
 def test_a_relative_path_is_never_taken_from_the_working_directory(kctl, tmp_path, data):
-    touch(tmp_path, 'volumes/claim', '.kubeling/kubeling.yaml')
+    touch(tmp_path, 'volumes/claim')
+    touch(data, 'kubeling.yaml')
     (data / 'kubeling.yaml').write_text('node: {volume-dir: volumes}')
     done = kctl('cluster up', NAMED)
     assert f'--volume-dir {data}/volumes' in done.flags['node-1']
@@ -208,18 +210,20 @@ def test_restart_stops_the_cluster_and_starts_it_with_its_file_and_new_options(k
 
 
 @pytest.mark.parametrize('kubeconfig', ['its own', 'merged'])
-def test_commands_in_another_directory_find_the_cluster_of_the_kubeconfig(kctl, data, monkeypatch, kubeconfig):
-    monkeypatch.setenv('KUBECONFIG', str(data / 'kubeconfig' if kubeconfig == 'its own' else data.parent / 'mine'))
+def test_commands_in_another_directory_find_the_cluster_of_the_kubeconfig(
+    kctl, tmp_path, data, monkeypatch, kubeconfig
+):
+    monkeypatch.setenv('KUBECONFIG', str(data / 'kubeconfig' if kubeconfig == 'its own' else tmp_path / 'mine'))
     assert kctl('cluster up').flags
     assert kctl('cluster kubeconfig --merge').code == 0
     printed = kctl('cluster kubeconfig')
-    (data.parent / 'other').mkdir()
+    touch(tmp_path, 'other/.git')
     monkeypatch.chdir('other')
     assert (kctl('cluster kubeconfig').out, printed.err) == (printed.out, '')
     assert 'built-in store' in kctl('store status').out
     assert f'{data} belongs to `kctl cluster up`' in kctl('machines').err
     assert 'there is no cluster' in kctl('cluster kubeconfig --data-dir .kubeling').err
-    assert str(data.parent / 'other') in kctl('cluster up').flags['store-1']
+    assert '/other/store-1' in kctl('cluster up').flags['store-1']
     assert kctl('cluster kubeconfig').out != printed.out
     assert kctl(f'--kubeconfig {os.environ["KUBECONFIG"]} cluster kubeconfig').out == printed.out
 
@@ -309,10 +313,12 @@ def test_restart_with_a_published_port_that_is_taken_stops_nothing(kctl, monkeyp
 
 
 @STARTS
-def test_a_new_cluster_takes_its_release_from_the_users_file_and_never_moves_down(kctl, data, monkeypatch, start):
-    monkeypatch.setenv('XDG_CONFIG_HOME', str(data.parent))
-    touch(data.parent, 'kubeling/kubeling.yaml')
-    (data.parent / 'kubeling/kubeling.yaml').write_text('kubernetes-version: 1.35\nfeature-gates: [EnvFiles=false]')
+def test_a_new_cluster_takes_its_release_from_the_users_file_and_never_moves_down(
+    kctl, tmp_path, data, monkeypatch, start
+):
+    monkeypatch.setenv('XDG_CONFIG_HOME', str(tmp_path))
+    touch(tmp_path, 'kubeling/kubeling.yaml')
+    (tmp_path / 'kubeling/kubeling.yaml').write_text('kubernetes-version: 1.35\nfeature-gates: [EnvFiles=false]')
     assert 'no gate "Teleport"' in kctl(f'{start} --feature-gates Teleport=true').err
     assert not (data / 'cluster.json').exists()
     assert kctl(start).flags

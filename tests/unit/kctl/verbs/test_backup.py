@@ -13,7 +13,7 @@ from kctl.verbs.lib.machines import secret_from
 from kctl.verbs.lib.passphrases import VARIABLE
 from kubeling.cluster.archives.backup.restore import Restored
 from kubeling.cluster.archives.backup.save import Saved
-from kubeling.cluster.directory import started, supervisors
+from kubeling.cluster.directory import projects, started, supervisors
 from kubeling.cluster.settings.layout import Layout, MachineLayout
 from kubeling.cluster.settings.model import ClusterSettings
 
@@ -107,9 +107,9 @@ def test_a_restore_reports_its_notes_and_makes_its_directory_a_trusted_one(tmp_p
     monkeypatch.setattr('kubeling.cluster.archives.backup.restore.restore', restore)
     Path('file').touch()
     assert main(['restore', 'file', '--in=here']) == 0
-    start = 'Start it with: kctl cluster up --data-dir .kubeling'
+    start = 'Start it with: kctl cluster up'
     assert capsys.readouterr().out == f'A note.\nThe cluster is restored, with 0 volumes. {start}\n'
-    assert not started.is_foreign(tmp_path / '.kubeling', ENV)
+    assert projects.own_data(tmp_path / '.kubeling', ENV) in started.directories(ENV)
     with pytest.raises(SystemExit, match='1'):
         main(['restore', 'file', '--in=here'])
     assert 'holds a cluster; add --force' in capsys.readouterr().err

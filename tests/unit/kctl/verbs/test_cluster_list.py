@@ -88,15 +88,15 @@ def test_the_running_clusters_come_first_wherever_they_run(machine, capsys):
     out, err = capsys.readouterr()
     url = Layout(machine.folder).user_urls()[0]
     assert re.sub(' +', ' ', out.replace(f'{machine.folder}/', '')).splitlines() == [
-        'NAME SERVER PID AGE STATE DATA',
-        f'kubeling-d-whole {url} 11 90s running d-whole',
-        f'kubeling-e-terminal (server-2) {url} 12 90s running e-terminal',
-        f'kubeling-f-gone {url} 13 90s running f-gone (deleted)',
-        f'kubeling-g-apart {url} 14 90s running g-apart',
-        f'kubeling-h-contained {url} podman 30s running h-contained',
-        f'kubeling-a-stopped {url} - - stopped a-stopped',
-        f'kubeling-b-exited {url} - - stopped b-exited',
-        f'kubeling-c-damaged {url} - - unknown c-damaged',
+        'NAME SERVER PID AGE STATE DATA PROJECT',
+        f'kubeling-d-whole {url} 11 90s running d-whole -',
+        f'kubeling-e-terminal (server-2) {url} 12 90s running e-terminal -',
+        f'kubeling-f-gone {url} 13 90s running f-gone (deleted) -',
+        f'kubeling-g-apart {url} 14 90s running g-apart -',
+        f'kubeling-h-contained {url} podman 30s running h-contained -',
+        f'kubeling-a-stopped {url} - - stopped a-stopped -',
+        f'kubeling-b-exited {url} - - stopped b-exited -',
+        f'kubeling-c-damaged {url} - - unknown c-damaged -',
     ]
     assert err.startswith(f'! {machine.folder}/c-damaged: ')
 

@@ -47,10 +47,10 @@ def nowhere(tmp_path, monkeypatch):
     return tmp_path
 
 
-def test_a_cluster_in_a_directory_above_is_named(nowhere, capsys):
+def test_a_foreign_kubeconfig_above_the_project_is_not_taken(nowhere, capsys):
     write_kubeconfig(nowhere / '.kubeling/kubeconfig', 'https://127.0.0.1:1')
     assert main(['get', 'pods']) == 1
-    assert f'export KUBECONFIG={nowhere}/.kubeling/kubeconfig' in capsys.readouterr().err
+    assert 'this project has no cluster' in capsys.readouterr().err
 
 
 @pytest.mark.usefixtures('nowhere')

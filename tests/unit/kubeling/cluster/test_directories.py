@@ -212,12 +212,12 @@ def test_the_lists_of_gaps_are_deleted_with_their_cluster_and_namesakes_stay(tmp
     assert remove(tmp_path, ENV) == ['manager-9']
 
 
-def test_a_stopped_cluster_is_listed_from_elsewhere_until_it_is_deleted(kctl, data, monkeypatch):
+def test_a_stopped_cluster_is_listed_from_elsewhere_until_it_is_deleted(kctl, tmp_path, data, monkeypatch):
     with exclusive_lock(Layout(data), ENV, starts=True):
         Layout(data).save(ENV)
     monkeypatch.chdir('/')
     [row] = [line for line in kctl('cluster list').out.splitlines() if str(data) in line]
-    assert row.split()[2:] == ['-', '-', 'stopped', str(data)]
+    assert row.split()[2:] == ['-', '-', 'stopped', str(data), str(tmp_path)]
     for verb in ('cluster down', f'backup {data}/b'):
         done = kctl(f'{verb} --data-dir {data}')
         assert f'cluster up --data-dir {data}` starts it' in done.out + done.err

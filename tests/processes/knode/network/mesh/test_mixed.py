@@ -140,7 +140,7 @@ def check_tenant_gets_nothing_of_the_machine(api, server, pod, agent):
 
 
 def file_of(machine, path):
-    [found] = machine.home.glob(f'.kubeling*/{path}')
+    [found] = [file for folder in ('.kubeling', '.kubeling-agent') for file in machine.data(folder).glob(path)]
     return found
 
 

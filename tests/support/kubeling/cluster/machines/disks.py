@@ -79,7 +79,10 @@ class DiskLab(LabCluster):
         self.check()
 
     def data(self, machine):
-        return machine.home / ('.kubeling' if machine in self.servers else '.kubeling-agent')
+        return machine.data(self._folder_name(machine))
+
+    def _folder_name(self, machine):
+        return '.kubeling' if machine in self.servers else '.kubeling-agent'
 
     # -- what happens to disks -----------------------------------------------------------------------------------
 
@@ -95,7 +98,7 @@ class DiskLab(LabCluster):
                 frozen.enter_context(self._frozen(machine))
             for machine in machines:
                 self._count += 1
-                folder = self.lab.folder / f'image-{self._count}' / self.data(machine).name
+                folder = self.lab.folder / f'image-{self._count}' / self._folder_name(machine)
                 images.append(Image(folder, self.witness.records(), frozenset(self.writes)))
                 folder.parent.mkdir()
                 subprocess.run(['cp', '-a', self.data(machine), folder], check=True)
@@ -124,7 +127,7 @@ class DiskLab(LabCluster):
         machine.kill()
         shutil.rmtree(self.data(machine))
         if image:
-            subprocess.run(['cp', '-a', image.folder, machine.home], check=True)
+            subprocess.run(['cp', '-a', image.folder, self.data(machine)], check=True)
         self.witness.give_up(machine.address, but=image.records if image else restored)
         machine.boot()
 
