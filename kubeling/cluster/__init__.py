@@ -14,6 +14,7 @@ Where to look, if the names of the folders do not tell:
 - Why do a script's servers end with it? `tests/lab/guard.py`.
 - What ends a running cluster, and how is it found? `lifecycle/launch.py`, `directory/claims.py`,
   `directory/supervisors.py`.
+- Where is the cluster of a project? `directory/projects.py`, `directory/kubeconfigs.py`; `.kubeling`: `signposts.py`.
 - How is a stored file checked? `kcore/statefile.py`, `kcore/sqlfile.py`, `knode/images/layers/checksum.py`.
 - How does `--in docker` work? `container/lifecycle.py`; its commands: `kctl/verbs/lib/forwarding.py`.
 - Which ports and addresses? `settings/layout.py`; the private ones `settings/network.py`.

@@ -47,7 +47,7 @@ def of_project(env: Env) -> Path | None:
 
 def checked(named: Path, env: Env) -> Path:
     """The file to read for a kubeconfig that the user has named. Raises ClusterError, ConfigError."""
-    if not named.match(FILE):
+    if named.parts[-2:] != FILE.parts:
         return named
     own = projects.own_data(named.parent, env)
     if not os.path.exists(named):  # as after `git clean`

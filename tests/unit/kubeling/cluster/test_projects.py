@@ -20,7 +20,7 @@ from kstore.errors import Unreachable
 from kubeling.cluster.access.store import connect_to_cluster
 from kubeling.cluster.directory import projects, supervisors
 from kubeling.cluster.lifecycle import launch, preparation
-from kubeling.cluster.settings.layout import Layout
+from kubeling.cluster.settings.layout import CONTAINER_VARIABLE, Layout
 from kubeling.testing.local import LocalCluster
 from tests.support.kubeling.cluster.directories import ENV, NAMED, kctl, machine, touch
 
@@ -318,6 +318,12 @@ def test_an_agent_keeps_its_keys_outside_too_and_comes_before_the_cluster_of_a_p
     Layout(data).save(ENV)
     assert kctl('cluster dir').out == f'{data}\n'
     assert agent_data(None, Path('.kubeling-agent')) == data
+
+
+def test_a_command_in_the_clusters_container_takes_the_directory_that_was_chosen_outside(up, tmp_path, monkeypatch):
+    monkeypatch.setenv(CONTAINER_VARIABLE, str(tmp_path / 'volume'))
+    assert up() == tmp_path / 'volume'
+    assert (projects.recorded(ENV), os.path.exists('.kubeling')) == ({}, False)
 
 
 def test_a_context_selects_the_cluster_that_starts(kctl, up, shop, tmp_path, monkeypatch):
