@@ -4,13 +4,11 @@ import sys
 
 import click
 
-from kclient.blocking.errors import CommandError
-
 
 def confirm(question: str, option: str) -> None:
     """Return if the user agrees, and raise click.Abort if not.
 
-    Raises CommandError if standard input has no answer. option: the one with which the command does not ask.
+    Raises click.ClickException if standard input has no answer. option: the one with which the command does not ask.
     """
     try:
         click.confirm(question, abort=True, err=True)
@@ -18,4 +16,4 @@ def confirm(question: str, option: str) -> None:
         if not isinstance(e.__context__, EOFError):
             raise
         print(file=sys.stderr)
-        raise CommandError(f'standard input has no answer; add {option} to go on without the question') from None
+        raise click.ClickException(f'standard input has no answer; add {option} to skip the question') from None

@@ -110,4 +110,5 @@ def test_a_cluster_outlives_what_git_and_an_archiver_do_in_its_project(project, 
     finally:
         for data in share.glob('kubeling/projects/*/[!.]*'):
             project.kctl('cluster', 'delete', '--yes', f'--data-dir={data}', check=False)
-    assert [*share.glob('kubeling/projects/*'), *tmp_path.glob('elsewhere/*')] == []
+    left = [*share.glob('kubeling/projects/*/*/*'), *tmp_path.glob('elsewhere/*')]
+    assert [file.name for file in left] == ['kubeling.yaml']  # the restored settings of the audit log
