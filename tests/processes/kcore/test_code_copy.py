@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support import releases
 from tests.support.installations import copies, install, replace_by_unusable
 
 ENTER = 'from kcore import code_copy, installation, own_code; code_copy.enter()\n'
@@ -79,6 +80,57 @@ def test_a_process_notices_that_its_copy_is_gone(user):
     [copy] = copies(user.home)
     shutil.rmtree(copy)
     assert process.communicate('\n') == (f'True {copy}/kcore/__init__.py is gone\n', '')
+
+
+def test_the_next_start_brings_a_deleted_copy_back_for_the_process_that_runs_from_it(user):
+    process = user.paused('import kcore.backoff; print(kcore.backoff.__file__, installation.is_broken())')
+    [copy] = copies(user.home)
+    shutil.rmtree(user.home / 'kubeling')
+    assert user.root() == (copy, '')
+    assert process.communicate('\n') == (f'{copy}/kcore/backoff.py False\n', '')
+
+
+@pytest.mark.parametrize('is_compiled', [True, False], ids=['by the installer', 'at the first import'])
+def test_bytecode_that_is_cut_short_does_not_stop_the_next_start(user, is_compiled):
+    program = ENTER + 'import kcore.cron; print(kcore.cron.__name__)'
+    shutil.rmtree(user.site / 'kcore/__pycache__', ignore_errors=True)
+    if is_compiled:
+        subprocess.run([sys.executable, '-m', 'compileall', '-q', user.site / 'kcore/cron.py'], check=True)
+    user.start(program).communicate()
+    [bytecode] = user.home.rglob('cron.*.pyc')
+    os.truncate(bytecode, 4096)
+    assert user.start(program).communicate() == ('kcore.cron\n', '')
+
+
+def test_a_start_says_that_it_waits_for_a_suspended_one_and_completes_the_copy_when_that_is_killed(user):
+    halfway = 'import shutil; shutil.copyfile = lambda _, target: (target.touch(), print(flush=True), input())\n'
+    first = user.start(halfway + ENTER)
+    first.stdout.readline()
+    second = user.start('from kcore import code_copy; code_copy.QUIET_WAIT_S = 0\n' + ENTER + WHERE)
+    assert second.stderr.readline().startswith('Waiting for another command')
+    first.kill()
+    copy = Path(second.stdout.readline().strip())
+    sources = [path.relative_to(user.site) for path in user.site.rglob('*.py')]
+    assert [name for name in sources if (copy / name).read_bytes() != (user.site / name).read_bytes()] == []
+
+
+@pytest.mark.needs('history')
+def test_this_release_and_the_last_keep_each_others_copies_while_they_are_used(user, tmp_path):
+    new_site = user.site
+    user.site = old_site = tmp_path / 'old'
+    releases.check_out(releases.LAST, old_site, 'kcore')
+    shutil.copytree(next(new_site.glob('*.dist-info')), old_site / f'kubeling-{releases.LAST}.dist-info')
+    of_old = user.paused('import kcore.backoff')
+    [old] = copies(user.home)
+    user.site = new_site
+    of_new = user.paused('import kcore.backoff')
+    [new] = set(copies(user.home)) - {old}
+    user.site = old_site
+    assert user.root() == (old, '')
+    assert [of_old.communicate('\n'), of_new.communicate('\n')] == [('', '')] * 2
+    user.site = new_site
+    assert user.root() == (new, '')
+    assert copies(user.home) == [new]
 
 
 def test_a_checkout_runs_its_own_files(user):

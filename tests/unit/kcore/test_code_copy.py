@@ -4,25 +4,28 @@
 """
 
 import contextlib
+import marshal
 import os
 import shutil
 import sys
 from pathlib import Path
 from types import ModuleType, SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
-from kcore import __version__, code_copy, filelocks, own_code
+from kcore import __version__, code_copy, filelocks, linux, own_code
 from tests.support.installations import copies
 
 NOBODY = 65534
 BYTECODE = f'toy/__pycache__/main.{sys.implementation.cache_tag}.pyc'
+COMPILED = bytes(code_copy.PYC_HEADER_BYTES) + marshal.dumps(compile('', 'main.py', 'exec'))
 COPIED = {
     'toy/main.py': b'main',
     'toy/data.json': b'{}',
     'toy/deep/er/leaf.py': b'leaf',
     'toy/two.py': b'',
-    BYTECODE: b'1',
+    BYTECODE: COMPILED,
 }
 LEFT = {
     'toy/__pycache__/deleted.pyc': b'',
@@ -45,9 +48,10 @@ class User:
             (self.site / name).write_bytes(content)
             os.utime(self.site / name, ns=(10**18, 10**18))
 
-    def lock(self, fd: int, **options) -> None:
-        self._held.callback(os.close, fd)
-        filelocks.lock(fd, wait=False, **options)
+    def lock(self, fd: int, *, shared: bool = False, wait: bool = True) -> None:
+        if shared:
+            self._held.callback(os.close, fd)
+        filelocks.lock(fd, shared=shared, wait=wait and not shared)
 
     def stop_all(self) -> None:
         self._held.close()
@@ -65,14 +69,19 @@ def user(tmp_path, monkeypatch):
     user = User(tmp_path.resolve())
     monkeypatch.setenv('XDG_DATA_HOME', str(user.home))
     monkeypatch.setattr(own_code, 'root', lambda: str(user.site))
+    monkeypatch.setattr(linux, 'sync_file_system', Mock())
     monkeypatch.setattr(code_copy, 'OF_ROOT', user.of_root)
     monkeypatch.setattr(code_copy, 'filelocks', SimpleNamespace(locked=filelocks.locked, lock=user.lock))
     yield user
     user.stop_all()
 
 
+def files_in(copy: Path) -> list[Path]:
+    return [path for path in copy.rglob('*') if path.is_file()]
+
+
 def files_of(copy: Path) -> dict[str, bytes]:
-    found = (path for path in copy.rglob('*') if path.is_file() and path.name != own_code.LOCK_FILE)
+    found = (path for path in files_in(copy) if path.name not in (own_code.LOCK_FILE, code_copy.SEAL_FILE))
     return {str(path.relative_to(copy)): path.read_bytes() for path in found}
 
 
@@ -99,19 +108,114 @@ def test_only_our_loaded_packages_find_their_further_modules_in_the_copy(user, m
     }
 
 
-def test_a_second_process_shares_the_copy_and_writes_nothing_to_it(user):
-    copy = user.start()
-    (copy / 'toy/main.py').write_bytes(b'MAIN')
-    assert user.start() == copy
-    assert (copy / 'toy/main.py').read_bytes() == b'MAIN'
+@pytest.fixture
+def syncs(user, monkeypatch):
+    """For each sync, the files that the copy has, with its seal."""
+    found = []
+
+    def sync(_):
+        found.append({str(path.relative_to(copies(user.home)[-1])) for path in files_in(copies(user.home)[-1])})
+
+    monkeypatch.setattr(linux, 'sync_file_system', sync)
+    return found
 
 
-@pytest.mark.parametrize('damage', [Path.unlink, lambda path: path.write_bytes(b'l')], ids=['missing', 'cut short'])
-def test_a_damaged_copy_is_repaired(user, damage):
+def changes_of(copy: Path) -> dict[Path, tuple[int, int]]:
+    return {path: (path.stat().st_ino, path.stat().st_ctime_ns) for path in files_in(copy)}
+
+
+def test_a_copy_is_sealed_after_its_sync_and_a_second_process_writes_and_syncs_nothing(user, syncs):
     copy = user.start()
-    damage(copy / 'toy/deep/er/leaf.py')
+    before = changes_of(copy)
+    assert copy / code_copy.SEAL_FILE in before
     assert user.start() == copy
+    assert changes_of(copy) == before
+    assert syncs == [set(COPIED)]
+
+
+def test_a_copy_that_cannot_be_synced_is_not_used(user, monkeypatch, capsys):
+    monkeypatch.setattr(linux, 'sync_file_system', Mock(side_effect=OSError('the disk fails')))
+    assert user.start() == user.site
+    assert 'the disk fails' in capsys.readouterr().err
+    assert copies(user.home) == []
+
+
+DAMAGE = {
+    'missing': Path.unlink,
+    'cut short': lambda path: os.truncate(path, path.stat().st_size - 3),
+    'zeroed': lambda path: path.write_bytes(bytes(path.stat().st_size)),
+}
+
+
+@pytest.mark.parametrize('name', ['toy/deep/er/leaf.py', BYTECODE, code_copy.SEAL_FILE])
+@pytest.mark.parametrize('damage', DAMAGE)
+def test_a_damaged_copy_is_repaired_and_sealed_again(user, syncs, damage, name):
+    copy = user.start()
+    os.utime(copy / BYTECODE, (0, 0))  # so that a write changes its time, however coarse the clock is
+    user.start()
+    syncs.clear()
+    DAMAGE[damage](copy / name)
+    assert [user.start(), user.start()] == [copy, copy]
     assert files_of(copy) == COPIED
+    assert len(syncs) == 1
+
+
+def test_after_a_power_cut_before_the_seal_the_contents_are_compared_and_intact_files_stay(user, monkeypatch):
+    copy = user.start()
+    (copy / code_copy.SEAL_FILE).unlink()
+    DAMAGE['zeroed'](copy / 'toy/main.py')
+    os.utime(copy / 'toy/main.py', ns=(10**18, 10**18))
+    copyfile = Mock(wraps=shutil.copyfile)
+    monkeypatch.setattr(shutil, 'copyfile', copyfile)
+    user.start()
+    assert files_of(copy) == COPIED
+    assert [call.args[1] for call in copyfile.mock_calls if call.args[0].exists()] == [copy / 'toy/main.py']
+
+
+@pytest.mark.parametrize(('written', 'stays'), [(COMPILED, True), (COMPILED[:-3], False)], ids=['whole', 'cut short'])
+def test_bytecode_that_python_has_added_stays_only_if_it_is_whole(user, written, stays):
+    added = user.start() / BYTECODE.replace('main', 'two')
+    added.write_bytes(written)
+    user.start()
+    assert added.exists() == stays
+
+
+def test_a_start_that_waits_long_for_another_says_so_and_then_gets_its_copy(user, monkeypatch):
+    copy = user.start()
+    said = []
+    monkeypatch.setattr(code_copy, 'QUIET_WAIT_S', code_copy.POLL_S)
+    with contextlib.ExitStack() as other:
+        other.enter_context(filelocks.locked(copy.parent / own_code.LOCK_FILE))
+        monkeypatch.setattr(sys, 'stderr', SimpleNamespace(write=said.append, flush=other.close))
+        assert user.start() == copy
+    assert said[0].startswith(f"Waiting for another command that copies Kubeling's code to {copy.parent}.")
+
+
+def test_a_short_wait_for_another_start_is_silent(user, monkeypatch, capsys):
+    copy = user.start()
+    with contextlib.ExitStack() as other:
+        other.enter_context(filelocks.locked(copy.parent / own_code.LOCK_FILE))
+        monkeypatch.setattr(code_copy, 'select', SimpleNamespace(select=lambda *_: other.close()))
+        assert user.start() == copy
+    assert capsys.readouterr() == ('', '')
+
+
+def test_an_installation_that_is_deleted_and_installed_again_gets_a_new_copy_and_the_used_one_stays(user, tmp_path):
+    old = user.start()
+    shutil.move(user.site, tmp_path / 'wheel')
+    assert files_of(old) == COPIED
+    shutil.copytree(tmp_path / 'wheel', user.site, copy_function=shutil.copyfile)
+    new = user.start()
+    assert copies(user.home) == sorted([old, new])
+    assert files_of(old) == files_of(new) == COPIED
+
+
+def test_two_users_of_one_installation_leave_each_others_copies_alone(user, tmp_path, monkeypatch):
+    first = user.start()
+    user.stop_all()
+    monkeypatch.setenv('XDG_DATA_HOME', str(tmp_path / 'other'))
+    assert [user.start()] == copies(tmp_path / 'other')
+    assert files_of(first) == COPIED
 
 
 def test_an_old_copy_stays_exactly_as_long_as_a_process_runs_from_it(user):
