@@ -93,7 +93,7 @@ class PodNetwork(RealNetwork):
                     finally:
                         answer.connection.close()
         except (switching.UpgradeError, TimeoutError) as e:
-            raise OSError(f'its node did not answer: {e or "i/o timeout"}') from e
+            raise OSError(f'its node did not answer: {str(e) or "i/o timeout"}') from e
         return answer.connection
 
     def connector(self, connections: int, idle_s: float) -> aiohttp.BaseConnector:

@@ -123,7 +123,7 @@ class ClientLink(asyncio.Protocol):
         self._transport = None
         if not self.ready.done():
             self.was_hung_up_on = not self.error
-            failure = ConnectionError(self.error or str(exc or 'connection closed before the hello'))
+            failure = ConnectionError(self.error or str(exc or '') or 'connection closed before the hello')
             failure.__cause__ = lost(transport, exc)
             self.ready.set_exception(failure)
             self.ready.exception()  # the connector may have stopped waiting, and asyncio would log it

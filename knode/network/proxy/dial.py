@@ -18,7 +18,7 @@ FAILOVER_S = 5.0
 class Dial:
     """Calls `then` with a connection to the first backend that answers, or with None if none does."""
 
-    __slots__ = ('_client', '_order', '_patience_s', '_server', '_then', '_work', 'backend')
+    __slots__ = ('_client', '_order', '_patience_s', '_server', '_then', '_unable', '_work', 'backend')
 
     def __init__(
         self,
@@ -27,8 +27,14 @@ class Dial:
         work: Work,
         then: Callable[[End | None, Backend], None],
         patience_s: float,
+        *,
+        unable: Callable[[], None] | None = None,
     ) -> None:
-        """client: the address that backends shall see. patience_s: how long the last backend may be silent."""
+        """client: the address that backends shall see. patience_s: how long the last backend may be silent.
+
+        unable: is called in the place of `then` if this agent has no socket to dial with, which is no backend's fault.
+        """
+        self._unable = unable
         self._client = client
         self._order = order
         self._work = work
@@ -59,8 +65,11 @@ class Dial:
             self._answered(None)
 
     def _connect(self, sock: socket.socket | None) -> None:
-        if sock is None:  # no descriptors: others would fare no better
-            self._then(None, self.backend)
+        if sock is None:  # no descriptors, or no holder: others would fare no better
+            if self._unable:
+                self._unable()
+            else:
+                self._then(None, self.backend)
             return
         code = sock.connect_ex(self._server)
         if code and code not in IN_PROGRESS:

@@ -97,4 +97,9 @@ def join(sock: socket.socket, client: str, route: Route, work: Work) -> None:
             return
         Relay(SocketEnd(sock, work), end, client, work)
 
-    Dial(route.source(client), order, work, answered, CONNECT_S)
+    def unable() -> None:
+        work.connections -= 1
+        work.refused += 1
+        abort(sock)
+
+    Dial(route.source(client), order, work, answered, CONNECT_S, unable=unable)

@@ -80,7 +80,7 @@ async def request(env: Env, get: Obj, host: str, port: int, timeout_s: float | N
             raise PlainResponse(f'Get "{url}": http: server gave HTTP response to HTTPS client') from e
         raise NoResponse(f'Get "{url}": dial tcp {join_address(host, port)}: {_os_text(e.os_error)}') from e
     except (aiohttp.ClientError, OSError, ValueError) as e:
-        raise NoResponse(f'Get "{url}": {e or "EOF"}') from e
+        raise NoResponse(f'Get "{url}": {str(e) or "EOF"}') from e
 
 
 def user_agent(gates: Gates) -> str:

@@ -6,6 +6,7 @@ import errno
 import os
 import socket
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -51,6 +52,11 @@ async def test_a_failed_tcp_probe_is_worded_as_by_go(error, words):
     env = SimpleNamespace(net=SimpleNamespace(connect=connect))
     passed, message = await tcp_connect(env, 'fd00::2', 80, 1.0)
     assert (passed, message.lower()) == (False, f'dial tcp [fd00::2]:80: {words}')
+
+
+async def test_an_http_probe_whose_error_has_no_text_ends_in_eof(env, monkeypatch):
+    monkeypatch.setattr('knode.pods.probes.checks._follow', AsyncMock(side_effect=ConnectionResetError))
+    assert await http_get(env, {'path': '/'}, LOCAL, 80, 60.0) == (False, f'Get "http://{LOCAL}:80/": EOF')
 
 
 @pytest.mark.parametrize(

@@ -18,8 +18,9 @@ from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES, PODS, SERVICES
 from kcore.tasks import start_detached, stop
 from knode.network.proxy import backlog, scans, work
+from knode.network.proxy.dial import Dial
 from knode.network.proxy.health import HealthPort
-from knode.network.proxy.model import Frontend, Health
+from knode.network.proxy.model import Backend, Frontend, Health
 from knode.network.proxy.plan import NodeFacts
 from knode.network.proxy.proxier import SERVICE_INDEX, Proxier, service_of
 from knode.network.proxy.remote import Nowhere
@@ -156,6 +157,24 @@ async def test_a_service_that_looks_open_although_its_backend_is_closed_gets_an_
     kind, reason, text = world.told[0]
     assert (kind, reason) == ('Service', 'BackendUnreachable')
     assert text.startswith(f'{closed}:8080 took no connection')
+
+
+async def test_an_agent_that_has_no_socket_resets_the_client_and_does_not_blame_the_backend(world, monkeypatch):
+    works = []
+
+    def no_socket(self, kind, client, server, then):
+        works.append(self)
+        then(None)
+
+    monkeypatch.setattr(work.Work, 'toward', no_socket)
+    world.service()
+    world.slice(POD)
+    await until(lambda: listens(VIP, 18080) and works)
+    assert (works[0].connections, works[0].refused) == (0, len(works))
+    assert world.told == []
+    answers = []
+    Dial(NODE, [backend := Backend(POD, 8080)], works[0], lambda *answer: answers.append(answer), 60.0)
+    assert answers == [(None, backend)], 'a caller without `unable` is told that no backend has answered'
 
 
 @pytest.fixture
