@@ -21,6 +21,7 @@ from kcore.backoff import Backoff
 from kcore.contracts import catchup
 from kcore.contracts.ingress import GATEWAYS, INGRESSES
 from kcore.env import Env, Process
+from kcore.hangs import kill_when_silent
 from kcore.log import LOG_DESCRIPTOR
 from kcore.meta.objects import Obj
 from kcore.tasks import first, start_restarting
@@ -34,8 +35,6 @@ It cleans up meanwhile, and the next object often follows soon.
 """
 STABLE_S = 10.0
 STOP_S = 4.0
-PING_S = 5.0
-"""The interval of pings to a proxy."""
 SILENT_S = 30.0
 """A proxy that is silent for this long is killed.
 
@@ -124,7 +123,7 @@ class Proxies:
             spawn = self._env.processes.spawn
             child = await spawn(command, stdin=theirs.fileno(), stderr=LOG_DESCRIPTOR.get())
             try:
-                await first(child.wait(), self._kill_when_silent(child, ours, number))
+                await first(child.wait(), self._watch(child, ours, number))
                 return await child.wait()
             except asyncio.CancelledError:
                 child.signal(signal.SIGTERM)
@@ -135,18 +134,11 @@ class Proxies:
                     await child.wait()
                 raise
 
-    async def _kill_when_silent(self, child: Process, line: socket.socket, number: int) -> None:
+    async def _watch(self, child: Process, line: socket.socket, number: int) -> None:
         """Ping a proxy. It has no port for metrics, so the time of its answers is exported here."""
-        loop = asyncio.get_running_loop()
-        clock = self._env.clock
-        line.setblocking(False)
-        try:
-            while True:
-                await asyncio.sleep(PING_S)
-                began = clock.monotonic()
-                line.send(b'?')
-                await asyncio.wait_for(loop.sock_recv(line, 1), SILENT_S)
-                self._figures.observe(INGRESS_PING_S, clock.monotonic() - began, str(number))
-        except TimeoutError:
+
+        def answered(took_s: float) -> None:
+            self._figures.observe(INGRESS_PING_S, took_s, str(number))
+
+        if await kill_when_silent(child, line, SILENT_S, answered):
             log.warning('ingress proxy hangs')
-            child.signal(signal.SIGKILL)

@@ -11,6 +11,7 @@ from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import outer_collection
 from kcore.env import Env
 from kcore.env.openfiles import client_descriptors
+from kcore.linux import resume_when_orphaned
 from kcore.process import Ready
 from kcore.tasks import first
 from kingress.config import IngressConfig
@@ -24,6 +25,8 @@ GRACE_S = 2.5
 
 async def run(config: IngressConfig, env: Env, ready: Ready) -> None:
     """Serve until cancelled. Raises ConfigError."""
+    if config.supervised:
+        resume_when_orphaned()
     connections_max = min(CONNECTIONS_MAX, client_descriptors() // 2)
     async with Client(load(config.kubeconfig, env), env, user_agent=f'kubeling-ingress/{config.identity}') as client:
         dialer = Dialer(env, client.config.servers, config.private_ranges, config.load_balancer_cidr, config.policy_dir)

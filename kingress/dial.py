@@ -22,7 +22,7 @@ from knode.network.traced import real_endpoint
 from knode.node.errors import NetworkError
 from knode.node.linux import loopback, userns
 from knode.node.linux.policies import PROTOCOL_NAMES, TracedPolicies
-from knode.node.machine import short_hash
+from knode.node.naming import pod_networks_name
 
 log = structlog.get_logger('kingress.dial')
 
@@ -80,7 +80,7 @@ class Dialer:
         self._policies = TracedPolicies(str(policies or ''), self._map)
         self._private = PrivateRanges(private)
         self._has_host_pods = not private
-        self._networks = PodNetworks(env, short_hash(min(servers)), userns.best_user_id_mode())
+        self._networks = PodNetworks(env, pod_networks_name(servers), userns.best_user_id_mode())
         self._lowest_port = 0
 
     async def prepare(self) -> None:

@@ -17,7 +17,7 @@ from kclient.kubeconfig import load
 from kcore.env import Env
 from kcore.meta.gvk import PODS
 from kcore.tasks import start
-from knode.node.machine import short_hash
+from knode.node.naming import pod_networks_name
 from knode.runtime.disk import disk_usage
 from tests.support.registry.recipes import busybox
 
@@ -99,7 +99,7 @@ async def measure(lab: Lab, data: Path) -> None:
 def processes(data: Path, role: str = '*') -> set[psutil.Process]:
     """The components of a role, the detached holder of the pod networks, and their descendants."""
     roots = [psutil.Process(json.loads(file.read_text())['pid']) for file in (data / 'run').glob(f'{role}-*.pid')]
-    network = short_hash(min(load(data / 'kubeconfig', Env.real()).servers))
+    network = pod_networks_name(load(data / 'kubeconfig', Env.real()).servers)
     roots += [p for p in psutil.process_iter(['cmdline']) if network in ' '.join(p.info['cmdline'] or ())]
     return {process for root in roots for process in (root, *root.children(recursive=True))}
 

@@ -279,7 +279,7 @@ def dir_(data_dir: Path) -> None:
 
 @command.command()
 @SHOWN_DATA_DIR
-@click.option('-o', '--output', type=click.Choice(['json']), help='Only the components, the roles and the faults.')
+@click.option('-o', '--output', type=click.Choice(['json']), help='Only the processes, the roles and the faults.')
 @one_line_errors
 def status(data_dir: Path, output: str | None) -> None:
     """Show the cluster's components, leaders and addresses, and which parts are down, hung, slow or partitioned.

@@ -110,6 +110,7 @@ class AgentParts:
         self._pool = pool = platform.pool
         self._image_routes = platform.image_routes
         self._drivers = platform.drivers
+        self._platform_tasks = platform.tasks
         self._images = platform.images
         self._keeper = keeper = NodeKeeper(
             config,
@@ -379,6 +380,7 @@ class Agent(AgentParts):
             'mirror pods': self._mirrors.run,
             **self._logs.tasks,
             **self._device_tasks,
+            **self._platform_tasks,
         }
         if self._config.labels.get(STORE_KEY) != SIMULATED_STORE:
             with suppress(OSError):  # the task tries again and reports the error

@@ -6,6 +6,7 @@ import asyncio
 import os
 from collections.abc import Callable
 from contextlib import closing
+from functools import partial
 from typing import TYPE_CHECKING
 
 import structlog
@@ -36,8 +37,10 @@ from knode.node.addresses import AddressPool
 from knode.node.config import NodeConfig
 from knode.node.linux import inheritance, userns
 from knode.node.linux.loopback import AddressMap
-from knode.node.machine import describe_machine, short_hash
+from knode.node.machine import describe_machine
+from knode.node.naming import pod_networks_name
 from knode.node.release import persist_gates
+from knode.pods import helpers
 from knode.pods.checkpoint import Checkpoints
 from knode.pods.metrics import KubeletMetrics
 from knode.pods.stats.network import addresses_with_sockets
@@ -140,7 +143,7 @@ def _pod_networks(config: NodeConfig, env: Env, client: Client, pool: AddressPoo
     if pool.private:
         services = ip_ranges(config.service_cidr)
         private = PrivateNetworkSettings(config.name, lambda: pool.node, pool.private, services, pool.addresses_of)
-    return PodNetworks(env, short_hash(min(client.config.servers)), userns.in_use(), private)
+    return PodNetworks(env, pod_networks_name(client.config.servers), userns.in_use(), private)
 
 
 def _control_groups(config: NodeConfig, env: Env) -> Cgroups | None:
@@ -199,4 +202,5 @@ def _this_machine(config: NodeConfig, env: Env, client: Client) -> Platform:
         networks=networks,
         address_map=address_map,
         image_routes=lambda in_use: ImageHandlers(images, in_use, venv_refusal).routes(),
+        tasks={'helpers of pods': partial(helpers.watch, config.data_dir, env)},
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -48,6 +48,8 @@ class Platform:
     """The real addresses of traced pods."""
     image_routes: Callable[[InUse], Iterable[web.RouteDef]] = lambda _: ()
     """A function that gives the routes of the kubelet API for OCI images."""
+    tasks: Mapping[str, Callable[[], Awaitable[object]]] = field(default_factory=dict)
+    """The permanent tasks that only this kind of machine needs, by name."""
 
 
 def address_pool(config: NodeConfig) -> AddressPool:

@@ -64,8 +64,3 @@ def _os_image(env: Env) -> str:
         return platform.platform()
     pairs = dict(line.partition('=')[::2] for line in text.splitlines() if '=' in line)
     return pairs.get('PRETTY_NAME', 'Linux').strip('"')
-
-
-def short_hash(text: str) -> str:
-    """A short hash for naming things that a node or a cluster keeps on this machine outside its own directory."""
-    return hashlib.sha256(os.fsencode(text)).hexdigest()[:16]

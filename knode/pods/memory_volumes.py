@@ -16,7 +16,7 @@ import structlog
 
 from kcore import presence
 from knode.images.layers.removal import remove_tree
-from knode.node.machine import short_hash
+from knode.node.naming import short_hash
 
 log = structlog.get_logger('knode.volumes')
 

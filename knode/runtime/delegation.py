@@ -21,7 +21,7 @@ import structlog
 from kcore import presence
 from kcore.env import Env
 from knode.node.linux import host
-from knode.node.machine import short_hash
+from knode.node.naming import short_hash
 from knode.runtime import remedies
 
 log = structlog.get_logger('knode.cgroups')

@@ -4,8 +4,8 @@ A shim that dies takes its containers with it. Where it does not lead a PID name
 found by a mark in their environment and killed before the pod gets a new sandbox, and at the agent's start for unknown
 pods.
 
-Irreversible: a shim is killed if its pid and start time match, and it refuses connections or is silent for 30 s. As an
-exception to the rules, this acts on a failed read, also before the list of pods.
+Irreversible: a shim is killed if its pid and start time match, and it refuses connections or hangs for 30 s although
+it is resumed. As an exception to the rules, this acts on a failed read, also before the list of pods.
 """
 
 import asyncio
@@ -217,6 +217,7 @@ class ProcessDriver:
             try:
                 await self._networked.adopt(handle)
                 connection = await ShimConnection.open(handle.directory, SOCKET_FILE)
+                connection.pid = handle.pid
                 state = await connection.call('status')
                 same_sandbox = not self._prepared or state.get('traced', False) == self._traced
                 if state['pid'] == handle.pid and same_sandbox:
@@ -261,6 +262,7 @@ class ProcessDriver:
     def _hold(self, handle: Handle, changed: Callable[[], None], connection: ShimConnection, state: ShimState) -> None:
         pod = _Pod(handle, changed, self._cgroups)
         pod.connection = connection
+        connection.pid = handle.pid
         pod.is_old = state.get('version', 1) == 1
         for record in state['containers']:
             pod.take(record)

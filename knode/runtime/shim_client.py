@@ -10,12 +10,15 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import orjson
+import psutil
 
+from kcore import hangs
 from kcore.env.readiness import wait_readable
 from knode.node.errors import ShimError, ShimGone
+from knode.node.linux import host
 
 ANSWER_TIMEOUT_S = 30.0
-"""How long a shim may be silent before it counts as gone. It normally answers in microseconds."""
+"""How long a shim may be silent (`kcore.hangs`) before it counts as gone. It normally answers in microseconds."""
 UNIX_PATH_MAX = 100
 
 Event = dict[str, Any]
@@ -41,10 +44,21 @@ def connect_socket(directory: str, name: str) -> socket.socket:
     return sock
 
 
+def at_work_for(pid: int) -> psutil.Process | None:
+    """The process on which the answer of a zygote or a shim depends: itself, or the busy fork that it waits for."""
+    process = hangs.process_of(pid)
+    if process is None or hangs.is_stopped(process) or hangs.is_busy(process):
+        return process
+    youngest = hangs.process_of([0, *host.children(pid)][-1])
+    return youngest if youngest is not None and hangs.is_busy(youngest) else process
+
+
 class ShimConnection(asyncio.Protocol):
     """The agent's connection to one shim. The callbacks given to `attend` run on the event loop."""
 
     def __init__(self) -> None:
+        self.pid = 0
+        """The shim's pid, once it is known."""
         self._on_event: Callable[[Event], None] = lambda _: None
         self._on_lost: Callable[[], None] = lambda: None
         self._transport: asyncio.Transport | None = None
@@ -127,11 +141,16 @@ class ShimConnection(asyncio.Protocol):
         future = self._expect(self._serial)
         self._transport.write(_encode({'id': self._serial, 'op': op, **fields}) + b'\n')
         try:
-            async with asyncio.timeout(ANSWER_TIMEOUT_S):
+            async with hangs.Patience(ANSWER_TIMEOUT_S, self._resumed):
                 return await future
         except TimeoutError:
             self.close()
             raise ShimGone('the shim does not answer') from None
+
+    def _resumed(self) -> psutil.Process | None:
+        """The silent shim. A stopped one is resumed, since its containers would end if it counted as gone."""
+        hangs.resume(hangs.process_of(self.pid))
+        return at_work_for(self.pid)
 
     def _expect(self, number: int) -> asyncio.Future[Any]:
         future: asyncio.Future[Any] = asyncio.get_running_loop().create_future()

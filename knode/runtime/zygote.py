@@ -1,4 +1,4 @@
-"""The agent's end of the zygote: asks it to fork shims, starts a new one when it dies.
+"""The agent's end of the zygote: asks it to fork shims, starts a new one when it dies or hangs.
 
 Each request carries one end of a new connection, and the reply arrives on the other. So a shim's first connection
 exists before the shim does, and the zygote never waits.
@@ -15,9 +15,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import orjson
+import psutil
 import structlog
 
-from kcore import tasks
+from kcore import hangs, tasks
 from kcore.env import Env, Process
 from kcore.log import LOG_DESCRIPTOR
 from kcore.tasks import start_detached
@@ -25,7 +26,7 @@ from knode.node.errors import ShimError, ShimGone
 from knode.node.linux.userns import UserIdMode
 from knode.runtime import requests
 from knode.runtime.shim.state import ShimState
-from knode.runtime.shim_client import ShimConnection
+from knode.runtime.shim_client import ShimConnection, at_work_for
 
 if TYPE_CHECKING:
     from knode.runtime.driver import SandboxSpec
@@ -33,7 +34,7 @@ if TYPE_CHECKING:
 log = structlog.get_logger('knode.zygote')
 
 FORK_TIMEOUT_S = 10.0
-"""How long the zygote may take to fork a shim. A slower zygote is replaced, and the new one is asked once more."""
+"""How long the zygote may be silent (`kcore.hangs`). Then it is replaced, and the new one is asked once more."""
 TOO_SLOW = f'did not answer within {FORK_TIMEOUT_S:g} s; the machine may be too busy'
 FORKS_AT_ONCE = 64
 """Most requests that wait in the zygote's socket. The kernel buffers a few hundred."""
@@ -57,6 +58,7 @@ class Zygote:
         self._control: socket.socket | None = None
         self._process: Process | None = None
         self._reaper: asyncio.Task[int] | None = None
+        self._watcher: asyncio.Task[None] | None = None
 
     async def fork(
         self, sandbox: SandboxSpec, *, own_pids: bool, network: int = -1
@@ -85,7 +87,7 @@ class Zygote:
             for attempt in (1, 2):
                 control = None
                 try:
-                    async with asyncio.timeout(FORK_TIMEOUT_S):
+                    async with hangs.Patience(FORK_TIMEOUT_S, self._find):
                         control = await self._running()
                         return await self._ask(control, request, descriptors)
                 except (OSError, TimeoutError, ShimGone) as e:
@@ -93,6 +95,14 @@ class Zygote:
                     await self._drop(control)
                     why = TOO_SLOW if isinstance(e, TimeoutError) else "has failed; the node's log has the cause"
             raise ShimError(f"the node's helper process for starting pods {why}")
+
+    def _find(self) -> psutil.Process | None:
+        return at_work_for(self._process.pid) if self._process else None
+
+    async def _watch(self, process: Process, control: socket.socket) -> None:
+        """Kill a zygote that hangs. The next request starts another."""
+        if await hangs.kill_when_silent(process, control, FORK_TIMEOUT_S):
+            log.warning('zygote hangs', pid=process.pid)
 
     async def _ask(
         self, control: socket.socket, request: dict[str, Any], descriptors: Sequence[int]
@@ -132,6 +142,7 @@ class Zygote:
             ours.close()
             raise
         self._reaper = start_detached('zygote', self._process.wait())
+        self._watcher = start_detached('zygote pings', self._watch(self._process, ours))
         return ours
 
     async def _drop(self, control: socket.socket | None) -> None:
@@ -141,10 +152,11 @@ class Zygote:
                 await self._end()
 
     async def _end(self) -> None:
+        await tasks.stop(self._watcher)  # it reads the socket that is closed below
         control = self._control
         process = self._process
         reaper = self._reaper
-        self._control = self._process = self._reaper = None
+        self._control = self._process = self._reaper = self._watcher = None
         if control is not None:
             control.close()
         if process is not None and reaper is not None:

@@ -1,21 +1,29 @@
-"""The agent's connection to the holder of its cluster's pod networks. It starts a holder if none is running."""
+"""The agent's connection to the holder of its cluster's pod networks. It starts a holder if none is running.
+
+A holder that hangs is killed, which frees its address for the next. That loses nothing: the agents and the shims keep
+the namespaces, and the kernel has the links.
+"""
 
 import asyncio
+import contextlib
 import errno
 import os
+import signal
 import socket
 import sys
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
 import structlog
 
-from kcore import tasks
-from kcore.env import Env
+from kcore import hangs, tasks
+from kcore.env import Env, Process
 from kcore.env.readiness import watch_readable
 from knode.network.netns import wire
+from knode.network.netns.finding import find_holder
 from knode.network.netns.spaces import NO_USER, Spaces
 from knode.node.errors import NetworkError
 from knode.node.linux.userns import UserIdMode
@@ -29,7 +37,9 @@ RETRY_S = 0.2
 """The pause when the holder's address is taken and does not listen yet."""
 BACKLOG = 64
 ANSWER_S = 10.0
-"""A holder that is silent this long counts as gone."""
+"""A holder that is silent this long (`kcore.hangs`) is killed."""
+PING = {'order': 'sockets', 'family': 0, 'kind': 0, 'protocol': 0, 'count': 0}
+"""A request that does nothing, and that the holders of all releases answer."""
 Answer = tuple[dict[str, Any], list[int]]
 
 
@@ -46,13 +56,16 @@ class HolderGone(NetworkError):
 class Connection:
     """A connection to the holder, which answers requests in order."""
 
-    def __init__(self, sock: socket.socket, lost: Callable[[], None]) -> None:
+    def __init__(self, sock: socket.socket, lost: Callable[[], None], find: hangs.Finder) -> None:
+        """find: searches for the holder's process. The first result is kept, so that no successor is killed."""
         sock.setblocking(False)
+        self._find = cache(find)
         self._sock = sock
         self._lost = lost
         self._loop = asyncio.get_running_loop()
         self._waiting: deque[asyncio.Future[Answer]] = deque()
         self._watcher = watch_readable(sock, self._readable)
+        self._next_ping = self._loop.call_later(hangs.PING_S, self._start_ping)
 
     @property
     def alive(self) -> bool:
@@ -70,17 +83,35 @@ class Connection:
             if question is not None:
                 wire.send(self._sock, question, descriptors)
             self._waiting.append(future)
-            async with asyncio.timeout(ANSWER_S):
+            async with hangs.Patience(ANSWER_S, self._find):
                 answer, found = await tasks.shielded(future)
-        except (OSError, TimeoutError) as e:
+        except TimeoutError as e:
+            self._kill()
+            raise HolderGone(f'the holder of pod networks has not answered for {ANSWER_S:g} s') from e
+        except OSError as e:
             self.close()
-            raise HolderGone(f'the holder of pod networks does not answer: {e or "timeout"}') from e
+            raise HolderGone(f'the holder of pod networks cannot be asked: {e}') from e
         except asyncio.CancelledError:
             future.add_done_callback(_close_all)
             raise
         if 'error' in answer:
             raise NetworkError(answer['error'])
         return answer, found
+
+    def _kill(self) -> None:
+        holder = self._find()
+        if holder is not None and hangs.send(holder, signal.SIGKILL):
+            log.warning('holder of pod networks hung and was killed', pid=holder.pid)
+        self.close()
+
+    def _start_ping(self) -> None:
+        self._pinging = tasks.start_detached('holder ping', self._ping())
+
+    async def _ping(self) -> None:
+        with contextlib.suppress(NetworkError):  # a refusal is an answer too, and `lost` gets a failure
+            await self.ask(PING)
+        if self.alive:
+            self._next_ping = self._loop.call_later(hangs.PING_S, self._start_ping)
 
     def _readable(self) -> None:
         try:
@@ -92,6 +123,7 @@ class Connection:
 
     def close(self) -> None:
         if self.alive:
+            self._next_ping.cancel()
             self._watcher.close()
             self._sock.close()
             self._lost()
@@ -156,7 +188,7 @@ class HolderClient:
             if sock is None:
                 await asyncio.sleep(RETRY_S)
                 continue
-            connection = Connection(sock, self._lost)
+            connection = Connection(sock, self._lost, partial(find_holder, self._name, os.getuid()))
             try:
                 _, found = await (connection.ask(None) if started else _introduce(connection))
             except HolderGone:  # it ended just now
@@ -213,7 +245,7 @@ class HolderClient:
                     new_session=True,
                     pass_fds=kept.descriptors if kept else (),
                 )
-            await process.wait()
+            await _detached(process)
         except BaseException:
             ours.close()
             raise
@@ -237,6 +269,16 @@ class HolderClient:
         if self.spaces is not None:
             self.spaces.close()
             self.spaces = None
+
+
+async def _detached(process: Process) -> None:
+    """Wait until a new holder has forked. One that hangs before is killed, which its connection then tells."""
+    try:
+        async with hangs.Patience(ANSWER_S, partial(hangs.process_of, process.pid)):
+            await process.wait()
+    except TimeoutError:
+        process.signal(signal.SIGKILL)
+        await process.wait()
 
 
 async def _introduce(connection: Connection) -> Answer:

@@ -10,7 +10,7 @@ import orjson
 from kcore.meta import quantity
 from kcore.meta.objects import Obj, annotations_of, name_of, spec_of, uid_of
 from knode.node.devices.declared import Device, Version
-from knode.node.machine import short_hash
+from knode.node.naming import short_hash
 
 DIGEST = 'kubeling.dev/pool-digest'
 """The annotation by which a slice is known to be current. Other changes of it, such as a taint, are left alone."""

@@ -11,7 +11,7 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 PR_SET_PDEATHSIG = 1
 PR_SET_DUMPABLE = 4
@@ -220,6 +220,13 @@ def start_ticks(pid: int) -> int:
     # The command name may hold spaces and brackets: count fields from the last bracket.
     fields = text[text.rindex(b')') + 2 :].split()
     return 0 if fields[0] in (b'Z', b'X') else int(fields[19])
+
+
+def open_files(pid: int) -> Iterator[str]:
+    """Yield the targets of a process's open file descriptors. Raises OSError."""
+    for number in os.listdir(f'/proc/{pid}/fd'):
+        with contextlib.suppress(FileNotFoundError):
+            yield os.readlink(f'/proc/{pid}/fd/{number}')
 
 
 def inner_pid(pid: int) -> int:

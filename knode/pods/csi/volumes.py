@@ -32,7 +32,7 @@ from kcore.statefile import Damaged, read_state, write_state
 from knode.localvolumes import trees
 from knode.node.config import NodeConfig
 from knode.node.errors import NodeError, VolumeError
-from knode.node.machine import short_hash
+from knode.node.naming import short_hash
 from knode.pods.csi import plan, protocol
 from knode.pods.csi.errors import AttachLimitError, CsiError, NotExpandable
 from knode.pods.csi.plan import PREFIX, CsiVolume

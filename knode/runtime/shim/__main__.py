@@ -7,8 +7,8 @@ With further arguments it enters the user namespace of the pods' networks instea
 Requests arrive on descriptor 0, a packet each, one JSON object: `{"directory": "…", "memory": {}, "own_pids": true,
 "own_ipc": true, "hostname": "web-0"}`. With each comes one end of a connection, on which its fork answers as `status`
 would; it is the shim's first. Behind it comes the network namespace of a pod that has its own, and last,
-with `node_root`, the mount namespace of the node's root. At the end of the
-packets (the agent is gone) the zygote ends; its shims stay.
+with `node_root`, the mount namespace of the node's root. A packet without descriptors is a ping, and is echoed.
+At the end of the packets (the agent is gone) the zygote ends; its shims stay.
 """
 
 import contextlib
@@ -23,7 +23,7 @@ from typing import Any
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))))
 
-from kcore import own_code
+from kcore import linux, own_code
 from knode.node.linux import host, inheritance, kernel, userns
 from knode.node.linux.passing import receive_with_fds
 from knode.runtime.shim import interpreter, node_root, pod
@@ -54,6 +54,7 @@ def main() -> None:
 
         children = one_id.OneIdChildren
         one_id.machine()
+    linux.resume_when_orphaned()
     inheritance.reset_limits()
     host.close_all_but(int(kept.get('router', -1)))
     own_code.keep()  # pods outlive an upgrade, and their shims, tracers and stand-ins go on loading modules
@@ -71,6 +72,9 @@ def main() -> None:
     while True:
         try:
             text, fds = receive_with_fds(control, REQUEST_BYTES_MAX)
+            if text and not fds:
+                control.send(text)
+                continue
         except ConnectionError:  # the agent has left its last questions behind
             return
         if not text:

@@ -15,7 +15,7 @@ from kcore.ip import join_address
 from knode.network.netns.networks import PodNetworks
 from knode.node.errors import NetworkError
 from knode.node.linux import host, kernel, userns
-from knode.node.machine import short_hash
+from knode.node.naming import pod_networks_name
 from kubeling.cluster.access import user_kubeconfig
 from kubeling.cluster.directory import hints, supervisors
 from kubeling.cluster.errors import ClusterError
@@ -71,7 +71,7 @@ def run(layout: Layout, node: str | None, execute: Callable[[Mapping[str, str]],
 async def _namespaces(layout: Layout, node: str, env: Env) -> tuple[int | None, int]:
     """Descriptors of the cluster's user namespace, which root's cluster lacks, and of the node's network."""
     with contextlib.closing(
-        PodNetworks(env, short_hash(min(layout.api_urls())), userns.best_user_id_mode())
+        PodNetworks(env, pod_networks_name(layout.api_urls()), userns.best_user_id_mode())
     ) as networks:
         await networks.prepare()
         network = await networks.node_namespace(node)

@@ -16,6 +16,7 @@ import psutil
 
 from kcore import installation
 from kcore.env import Env
+from knode.node.linux.host import open_files
 from kubeling.cluster.directory import known
 from kubeling.cluster.directory.claims import Claim, claim_of, claims
 from kubeling.cluster.directory.processes import (
@@ -123,7 +124,7 @@ def everywhere(env: Env) -> list[Running]:
     found = []
     for claim in claims(env):
         with contextlib.suppress(psutil.Error, OSError):
-            held = set(_held(claim.pid))
+            held = set(open_files(claim.pid))
             if f'socket:[{claim.inode}]' in held:  # else its children hold the claim, and the number may be another's
                 found.append(_running(claim, held))
     return found
@@ -145,14 +146,6 @@ def _without_claims(env: Env) -> Iterator[Running]:
         layout = Layout.load_or_default(data, env)
         for name, process in _with_pid_files(layout, env).items():
             yield Running(name, process, data, False, claim_of(layout))
-
-
-def _held(pid: int) -> Iterator[str]:
-    """Yield the targets of a process's open file descriptors. Raises OSError."""
-    descriptors = Path(f'/proc/{pid}/fd')
-    for number in os.listdir(descriptors):
-        with contextlib.suppress(FileNotFoundError):
-            yield os.readlink(descriptors / number)
 
 
 def _running(claim: Claim, held: set[str]) -> Running:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 from kcore.env import Env
 from kubeling.cluster.directory import supervisors
+from kubeling.cluster.directory.holder import let_holder_end
 from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.directory.stopping import STOP_GRACE_S, stop, stop_leftovers
 from kubeling.cluster.settings.layout import Layout
@@ -20,11 +21,13 @@ def down(layout: Layout, env: Env, say: Callable[[str], None]) -> bool:
     whole = "This machine's part of the cluster" if layout.has_peers else 'The cluster'
     for name in active:
         say(f'{whole} has stopped.' if name == supervisors.SUPERVISOR else f'{name} stopped')
-    if not env.disk.exists(layout.data):
-        return bool(active)
-    with exclusive_lock(layout, env, say):
-        names = [file.removesuffix('.pid') for file in env.disk.listdir(layout.data / 'run')]
-        return stop_leftovers(layout, names, env) + _stop_pods(layout.data, env) > 0 or bool(active)
+    left = 0
+    if env.disk.exists(layout.data):
+        with exclusive_lock(layout, env, say):
+            names = [file.removesuffix('.pid') for file in env.disk.listdir(layout.data / 'run')]
+            left = stop_leftovers(layout, names, env) + _stop_pods(layout.data, env)
+    let_holder_end(layout)
+    return left > 0 or bool(active)
 
 
 def finish_stop(data: Path, env: Env, say: Callable[[str], None]) -> None:

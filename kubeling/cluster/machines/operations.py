@@ -60,6 +60,7 @@ class MachineOperations:
 
 async def _show(layout: MachineLayout, env: Env) -> None:
     print(aligned([status.COLUMNS, *(status.row(layout, component, env) for component in all_components(layout))]))
+    status.show_helpers(layout, env)
     if supervisors.of(layout, env):
         await status.show_health(narrator.parts(layout, env), layout, env)
     status.show_damage(layout, env)

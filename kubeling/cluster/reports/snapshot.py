@@ -1,12 +1,13 @@
-"""`kctl cluster status -o json`: the components, the roles and the faults of a local cluster."""
+"""`kctl cluster status -o json`: the components, the helpers, the roles and the faults of a local cluster."""
 
 from typing import Any
 
+from kcore import hangs
 from kcore.env import Env
 from kubeling.cluster.directory import supervisors
 from kubeling.cluster.directory.faults import FaultFiles, InjectedFault
 from kubeling.cluster.directory.processes import running_process, state_of
-from kubeling.cluster.reports import roles
+from kubeling.cluster.reports import helpers, roles
 from kubeling.cluster.settings.components import Component, all_components
 from kubeling.cluster.settings.layout import Layout, host_and_port
 
@@ -16,7 +17,11 @@ async def snapshot(layout: Layout, env: Env) -> dict[str, Any]:
     holders = await roles.holders(layout, env)
     return {
         'components': {component.name: _component(component, layout, env) for component in all_components(layout)},
-        'supervisors': {name: {'pid': process.pid} for name, process in supervisors.of(layout, env).items()},
+        'supervisors': {
+            name: {'state': 'frozen' if hangs.is_stopped(process) else 'running', 'pid': process.pid}
+            for name, process in supervisors.of(layout, env).items()
+        },
+        'helpers': [_helper(helper) for helper in helpers.of(layout, env)],
         'roles': holders,
         'faults': [_fault(injected, env) for injected in FaultFiles(layout, env).in_force()],
     }
@@ -29,6 +34,16 @@ def _component(component: Component, layout: Layout, env: Env) -> dict[str, Any]
         'state': state_of(layout, component.name, env),
         'pid': process.pid if process else None,
         'address': host_and_port(layout.address(component.role, component.number)) if listens else None,
+    }
+
+
+def _helper(helper: helpers.Helper) -> dict[str, Any]:
+    return {
+        'kind': helper.kind,
+        'state': 'frozen' if helper.is_frozen else 'running',
+        'pid': helper.process.pid,
+        'of': helper.owner or None,
+        'pod': helper.pod or None,
     }
 
 

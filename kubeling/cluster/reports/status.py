@@ -1,7 +1,9 @@
 """`kctl cluster status` and `kill`: who runs, who leads, and a signal for any of them."""
 
 import asyncio
+import contextlib
 import signal
+from collections import Counter
 from collections.abc import Sequence
 
 import psutil
@@ -9,6 +11,7 @@ import psutil
 from kclient.api import Client
 from kclient.errors import ClientError
 from kclient.kubeconfig import load
+from kcore import hangs
 from kcore.columns import aligned
 from kcore.contracts.simulation import REAL_NODES, node_name, nodes_of
 from kcore.env import Env, aiohttp_internals
@@ -23,7 +26,7 @@ from kubeling.cluster.directory.processes import running_process
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.pki.credentials import RENEW_BEFORE_DAYS
 from kubeling.cluster.plan import ClusterPlan
-from kubeling.cluster.reports import admission, space
+from kubeling.cluster.reports import admission, helpers, space
 from kubeling.cluster.reports.capabilities import tables
 from kubeling.cluster.reports.checks import check_all, local_parts
 from kubeling.cluster.reports.health import Part
@@ -33,6 +36,7 @@ from kubeling.cluster.settings.layout import Layout, host_and_port
 from kubeling.gaps import GapReport
 
 COLUMNS = ('NAME', 'STATE', 'PID', 'AGE', 'RSS', 'ADDRESS')
+HELPER_COLUMNS = ('HELPER', 'STATE', 'PID', 'AGE', 'RSS', 'OF')
 
 
 async def capabilities(layout: Layout, env: Env) -> list[str]:
@@ -62,6 +66,7 @@ async def show(layout: Layout, env: Env) -> None:
     print(aligned([(*COLUMNS, 'ROLE'), *rows]))
     if layout.settings.single_process:
         print('The components share one process, and RSS is that of them all.')
+    show_helpers(layout, env)
     for fault in FaultFiles(layout, env).sentences():
         print(f'! fault: {fault}')
     if supervisors.of(layout, env):
@@ -87,6 +92,23 @@ async def show(layout: Layout, env: Env) -> None:
     backups = Journal.load(layout, env).summary(env.clock.wall())
     if backups:
         print(backups)
+
+
+def show_helpers(layout: Layout, env: Env) -> None:
+    """Print a row for each helper process, but only a count of the pods' own, and a warning for each that hangs."""
+    found = helpers.of(layout, env)
+    rows = [(helper.kind, *_vitals(helper.process, env), helper.owner) for helper in found if not helper.pod]
+    if rows:
+        print(f'\n{aligned([HELPER_COLUMNS, *rows])}')
+    counts = Counter(helper.kind for helper in found if helper.pod)
+    if counts:
+        print(f'The helpers of pods: {", ".join(f"{kind} ({count})" for kind, count in counts.items())}.')
+    for helper in found:
+        if helper.is_frozen:
+            print(f'! {helper.warning()}')
+    for name, process in supervisors.of(layout, env).items():
+        if hangs.is_stopped(process):
+            print(f'! {name} is stopped, so it restarts no component; `kill -CONT {process.pid}` resumes it')
 
 
 async def show_health(parts: Sequence[Part], layout: Layout, env: Env) -> None:
@@ -137,13 +159,17 @@ async def show_etcd(layout: Layout, env: Env) -> None:
 def row(layout: Layout, component: Component, env: Env) -> tuple[str, str, str, str, str, str]:
     address = host_and_port(layout.address(component.role, component.number)) if layout.listens(component.role) else ''
     process = running_process(layout, component.name, env)
-    if process is None:
-        return title_of(component, layout), 'down', '', '', '', address
-    with process.oneshot():
-        age = env.clock.wall().timestamp() - process.create_time()
-        state = 'stopped' if process.status() == psutil.STATUS_STOPPED else 'running'
-        memory = f'{process.memory_info().rss / 1e6:.0f} MB'
-    return title_of(component, layout), state, str(process.pid), human_duration(age), memory, address
+    return title_of(component, layout), *_vitals(process, env), address
+
+
+def _vitals(process: psutil.Process | None, env: Env) -> tuple[str, str, str, str]:
+    """The state, the pid, the age and the memory of a process."""
+    with contextlib.suppress(psutil.NoSuchProcess):
+        if process is not None:
+            age = env.clock.wall().timestamp() - process.create_time()
+            state = 'stopped' if hangs.is_stopped(process) else 'running'
+            return state, str(process.pid), human_duration(age), f'{process.memory_info().rss / 1e6:.0f} MB'
+    return 'down', '', '', ''
 
 
 def signal_named(name: str) -> signal.Signals:

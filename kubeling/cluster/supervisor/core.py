@@ -22,7 +22,7 @@ from kcore import presence
 from kcore.backoff import Backoff
 from kcore.env import Env
 from kcore.tasks import EXIT_DAMAGED
-from knode.node.linux.host import watch_removals
+from knode.node.linux.host import children, watch_removals
 from kubeling.cluster.directory import api_pause, faults, intact
 from kubeling.cluster.directory.logs import last_error
 from kubeling.cluster.directory.processes import pid_file_content
@@ -102,6 +102,7 @@ class Supervisor:
                 self._wait(api_pause.POLL_S if self._paused else self._pause())
                 self._follow_pause()
                 self._follow_faults()
+                self._resume_helpers()
                 self._restart_due()
                 self._end_for(self.upkeep.look())
             announce_stop(self.layout, self.env)
@@ -110,6 +111,12 @@ class Supervisor:
 
     def _follow_faults(self) -> None:
         self._faults.apply(self._pids())
+
+    def _resume_helpers(self) -> None:
+        """Let the children that are no components go on, such as a backup. An unreaped child keeps its pid."""
+        for pid in sorted(set(children(os.getpid())) - set(self._pids().values())):
+            with contextlib.suppress(PermissionError):  # as process 1 of a container, it adopts other users' orphans
+                os.kill(pid, signal.SIGCONT)
 
     def _pids(self) -> dict[str, int]:
         return {name: child.pid for name, child in self._children.items() if child.pid}

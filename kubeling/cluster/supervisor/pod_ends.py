@@ -12,7 +12,7 @@ import psutil
 from kcore.env import Env
 from knode.agent.termination import PodTermination, needs_order
 from knode.localvolumes.pause import resume_abandoned
-from knode.pods import memory_volumes
+from knode.pods import helpers, memory_volumes
 from knode.pods.checkpoint import CHECKPOINT_FILE, Checkpoint, Checkpoints
 from knode.pods.model import SIGNAL_GRACE_S
 from knode.runtime.door.shims import ask_to_close, discard_control_groups, end_all, is_running, read_state
@@ -44,6 +44,7 @@ def stop_pods(data: Path, nodes: Iterable[str], env: Env) -> int:
     nodes = list(nodes)
     for node in nodes:
         resume_abandoned(data / node, env)
+        helpers.resume_stopped(data / node, env)  # else their containers would get no SIGTERM
     pods = [pod for node in nodes for pod in _pods(data / node, env)]
     shims = _shims(pods)
 

@@ -51,10 +51,12 @@ class Upkeep(ABC):
         """Do the periodic work. Returns why the cluster must end; empty if it can go on."""
 
     def stop_pods(self, nodes: list[str]) -> None:
-        """End the pods that have outlived the agents of these nodes."""
+        """End the pods that have outlived the agents of these nodes, and so the holder of their networks."""
+        from kubeling.cluster.directory.holder import let_holder_end  # noqa: PLC0415 — as below
         from kubeling.cluster.supervisor.pod_ends import stop_pods  # noqa: PLC0415 — the store starts without the agent
 
         stop_pods(self.place(), nodes, self._env)
+        let_holder_end(self._layout)
 
     def place(self) -> Path:
         """Where the data directory is now. Only on Linux is a moved one followed."""

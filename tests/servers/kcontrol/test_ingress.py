@@ -16,6 +16,8 @@ from kcore.metrics import CollectorRegistry
 class Child:
     """A fake proxy process that ignores SIGTERM, like one that hangs."""
 
+    pid = 0
+
     def __init__(self) -> None:
         self.ended = asyncio.Event()
 
@@ -58,11 +60,11 @@ async def test_proxies_start_with_the_first_ingress_are_restarted_and_end_after_
 
 
 async def test_the_time_of_an_answered_ping_is_exported(admin, monkeypatch):
-    monkeypatch.setattr('kcontrol.ingress.PING_S', 0.0)
+    monkeypatch.setattr('kcore.hangs.PING_S', 0.0)
     registry = CollectorRegistry()
     config = ControlConfig(kubeconfig=Path(), identity='m')
     ours, theirs = socket.socketpair()
     with ours, theirs:
         theirs.send(b'?')  # the answer to the first ping; the second gets none
-        await Proxies(admin, admin.env, config, Figures(registry))._kill_when_silent(Child(), ours, 1)
+        await Proxies(admin, admin.env, config, Figures(registry))._watch(Child(), ours, 1)
     assert registry.get_sample_value('kubeling_ingress_ping_seconds_count', {'process': '1'}) == 1

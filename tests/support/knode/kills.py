@@ -31,7 +31,7 @@ from kclient.errors import NotFound
 from kcore.env import Env
 from kcore.meta.gvk import PODS
 from knode.network.netns.client import PROGRAM as HOLDER
-from knode.node.machine import short_hash
+from knode.node.naming import short_hash
 from knode.pods.memory_volumes import LINK, discard
 from knode.runtime import cgroups
 from knode.runtime.remains import end_all
