@@ -20,17 +20,18 @@ class WorkloadConnections:
 
     def __init__(self, env: Env) -> None:
         self._env = env
-        self._idle: list[tuple[tuple[str, str, Network], aiohttp.ClientSession, float]] = []
+        self._idle: list[tuple[tuple[str, str, str, Network], aiohttp.ClientSession, float]] = []
         """The sessions with their keys and the times of their last use, oldest first."""
         self._is_closed = False
 
     @asynccontextmanager
-    async def session(self, net: Network, origin: str, pod_uid: str) -> AsyncIterator[aiohttp.ClientSession]:
+    async def session(self, net: Network, origin: str, pod_uid: str, user: str) -> AsyncIterator[aiohttp.ClientSession]:
         """A session for one request. Only a request with equal arguments gets its connection again.
 
         A new pod may have the name and the address of an old one, but never its uid.
+        Users share no connection: a response that a server sends unasked can cross the next request on the wire.
         """
-        key = origin, pod_uid, net
+        key = origin, pod_uid, user, net
         at = next((at for at in reversed(range(len(self._idle))) if self._idle[at][0] == key), None)
         session = http.session(replace(self._env, net=net), idle_s=IDLE_S) if at is None else self._idle.pop(at)[1]
         try:

@@ -11,6 +11,7 @@ import asyncio
 import os
 import re
 import ssl
+import weakref
 from collections.abc import Awaitable, Callable, Mapping
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
@@ -85,6 +86,8 @@ def session(
         # aiohttp limits each header but not their sum, and has no public way to choose the protocol.
         connector._factory = partial(_Handler, loop=asyncio.get_running_loop())  # type: ignore[assignment]
         head_limits = HEAD_LIMITS
+    else:
+        _skip_unasked_responses(connector)
     if opening:
         _open_by_turns(connector, Turns(opening, OPENING_PATIENCE_S))
     middlewares: list[Any] = [partial(verified_as_go, env.clock)]
@@ -109,6 +112,24 @@ async def _with_proxy[T](
     if proxy:
         request.proxy = URL(proxy)
     return await send(request)
+
+
+def _skip_unasked_responses(connector: aiohttp.BaseConnector) -> None:
+    """Without `_Handler`: lend no connection again that has got a response while it was idle."""
+    connect = connector.connect
+    used: weakref.WeakSet[ResponseHandler] = weakref.WeakSet()
+
+    async def unspoiled(req: aiohttp.ClientRequest, traces: Any, timeout: Any) -> aiohttp.connector.Connection:
+        while True:
+            connection = await connect(req, traces, timeout)
+            protocol = connection.protocol
+            assert protocol is not None
+            if not (protocol in used and protocol.should_close):
+                used.add(protocol)
+                return connection
+            connection.close()
+
+    connector.connect = unspoiled  # type: ignore[method-assign]
 
 
 def _open_by_turns(connector: aiohttp.BaseConnector, turns: Turns) -> None:
@@ -197,7 +218,8 @@ class _Request(aiohttp.ClientRequest):
 class _Handler(ResponseHandler):
     """aiohttp's protocol, with four rules of Go's client.
 
-    - Bytes after a complete answer, such as a body after the answer to a HEAD, only end the connection.
+    - Any byte after a complete answer ends the connection, and leaves that answer whole. aiohttp would give a further
+      answer to the next request, which may be another user's.
     - The connection ends when the head of an answer grows past HEAD_BYTES_MAX.
     - An answer counts although the upload has failed.
     - A reset does not complete a body that has no length.
@@ -212,18 +234,31 @@ class _Handler(ResponseHandler):
     """Whether the present body has neither a length nor chunks."""
     _head_bytes: int | None = None
     """The size of the response head so far; None while no head is expected."""
+    _body: aiohttp.StreamReader | None = None
+    """The body of the final answer to the last request; None before its head, and after a switch of protocols."""
+    _is_chunked = False
+    _after_head_bytes = 0
+    _last_bytes = b''
+    """The last few of the bytes after the head."""
 
     def set_response_params(self, **options: Any) -> None:
-        self._head_bytes = 0
+        self._head_bytes = self._after_head_bytes = 0
+        self._body = None
         self._may_decompress = options.get('auto_decompress', True)
         super().set_response_params(**options)
 
     def feed_data(self, data: Any, size: int = 0) -> None:
+        if self._body is not None:  # a further answer
+            self.abort()
+            return
         message, body = data
         self._may_decompress = self._may_decompress and bool(message.compression)
         self._ends_with_connection = not (message.chunked or 'Content-Length' in message.headers or body.is_eof())
         if message.code >= 200 or message.code == 101:
             self._head_bytes = None
+        if message.code >= 200:
+            self._body = body
+            self._is_chunked = message.chunked
         super().feed_data(data, size)
 
     def data_received(self, data: bytes) -> None:
@@ -237,6 +272,25 @@ class _Handler(ResponseHandler):
         self._parse(data[start:])
 
     def _parse(self, data: bytes) -> None:
+        body = self._body
+        if body is None:
+            self._parse_head(data)
+        elif not body.is_eof():
+            self._after_head_bytes += len(data)
+            self._last_bytes = (self._last_bytes + data[-3:])[-3:]
+            super().data_received(data)
+            if body.is_eof() and self._has_excess(body):
+                self.abort()
+        elif data:
+            self.abort()
+
+    def _has_excess(self, body: aiohttp.StreamReader) -> bool:
+        """Whether bytes have followed a complete body. The parser does not report the beginning of a further head."""
+        if self._is_chunked:  # the chunks end with an empty line, and an incomplete head does not
+            return not self._last_bytes.endswith((b'\n\r\n', b'\n\n'))
+        return self._after_head_bytes > body.total_raw_bytes
+
+    def _parse_head(self, data: bytes) -> None:
         super().data_received(data)
         if self._head_bytes is not None:
             self._head_bytes += len(data)

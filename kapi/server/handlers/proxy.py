@@ -218,9 +218,8 @@ async def proxy(ctx: Context, kind: Kind) -> web.StreamResponse:
             request: Callable[..., Any] = server.kubelets.request
             if not target.is_kubelet:
                 net = target.net or (MachineNetwork(server.env.net) if url.scheme == 'https' else server.env.net)
-                request = (
-                    await stack.enter_async_context(server.workloads.session(net, target.url, target.pod_uid))
-                ).request
+                lent = server.workloads.session(net, target.url, target.pod_uid, ctx.user.name)
+                request = (await stack.enter_async_context(lent)).request
             await stack.enter_async_context(while_connected(raw))
             answer = await stack.enter_async_context(
                 request(raw.method, url, headers=headers, data=body, allow_redirects=False, **VERBATIM_OPTIONS, **check)

@@ -13,6 +13,7 @@ import websocket
 from kcore.contracts.ingress import INGRESSES
 from tests.lab.waiting import until_sync
 from tests.support.kingress.lab import Lab, ask, connect, fetch, reply
+from tests.support.stray import STRAYS
 
 GET = b'GET / HTTP/1.1\r\nHost: x\r\n'
 POST = b'POST / HTTP/1.1\r\nHost: x\r\n'
@@ -108,6 +109,22 @@ def test_old_clients_and_absolute_targets_work(lab: Lab):
     lab.ingress('named/ a', '/ b')
     assert statuses(b'GET http://named/p HTTP/1.1\r\nHost: x\r\n\r\nGET / HTTP/1.0\r\n\r\n') == [200, 200]
     assert [(seen['backend'], seen['target']) for seen in lab.requests] == [('a', '/p'), ('b', '/')]
+
+
+@pytest.mark.parametrize('stray', STRAYS)
+@pytest.mark.parametrize('is_late', [False, True], ids=['with the response', 'while idle'])
+def test_bytes_after_a_response_end_the_connection_to_its_backend(lab: Lab, raw, stray, is_late):
+    lab.ingress('/ raw')
+    with connect() as client:
+        for response in (DONE, OK + CHUNKED + b'\r\n2\r\nok\r\n0\r\n\r\n', DONE):
+            client.sendall(GET + b'\r\n')
+            backend = raw()  # a new connection each time
+            read(backend)
+            backend.sendall(response if is_late else response + STRAYS[stray])
+            assert reply(client).body == b'ok'
+            if is_late:
+                backend.sendall(STRAYS[stray])
+                assert backend.recv(1) == b''
 
 
 def test_every_framing_of_a_response_keeps_the_client_connection_usable(lab: Lab, raw):

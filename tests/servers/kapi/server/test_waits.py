@@ -183,6 +183,12 @@ async def test_the_proxy_keeps_few_connections_and_none_for_a_new_pod_of_the_sam
     assert await connections(81, 81) == ['5', '5']
 
 
+async def test_the_proxy_lends_no_connection_to_another_user(cluster):
+    await cluster.admin.patch(CORE, {'metadata': {'labels': {'pod-security.kubernetes.io/enforce': 'baseline'}}})
+    users = cluster.admin, cluster.eve, cluster.admin, cluster.eve
+    assert [(await user.get(f'{POD}:81/proxy/')).text for user in users] == ['1', '2', '1', '2']
+
+
 async def test_only_the_clusters_components_keep_a_connection_in_the_reserve(cluster, monkeypatch):
     monkeypatch.setattr('kcore.env.accepting.may_serve_client', lambda transport: False)
     late = await cluster.user('late', 'system:masters')
