@@ -5,20 +5,23 @@ Requests go to the first server that accepts a connection; 429 and 503 are retri
 Credentials are renewed before each request. After a 401, the request is repeated once if there are new ones.
 """
 
+from __future__ import annotations
+
 import http.client
-import io
 import json
 import re
-import select
 import socket
 import ssl
 import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any
+from contextlib import ExitStack, closing, contextmanager
+from functools import partial
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, urlencode, urlsplit
 
 from kclient.blocking.errors import CommandError, Unreachable, error_of_response
+from kclient.blocking.responses import OnKeptConnection, WithoutReadAhead, is_spent, tcp_of
 from kclient.errors import ConfigError
 from kclient.kubeconfig import ClientConfig
 from kclient.proxies import proxy_for
@@ -26,10 +29,15 @@ from kclient.servers import without_login
 from kcore import __version__
 from kcore.contracts import causes
 from kcore.env import Env, RealClock
+from kcore.env.net import keep_alive
 from kcore.ip import join_address
 from kcore.meta.objects import Obj
 from kcore.network.trust import SelfIssued
 
+if TYPE_CHECKING:
+    from kclient.blocking.http2 import Http2Exchange
+
+type Response = http.client.HTTPResponse | Http2Exchange
 Headers = tuple[tuple[str, str], ...]
 
 CONNECT_S = 5.0
@@ -40,14 +48,6 @@ TRIES_MAX = 5
 """Most attempts of a request that is answered with `Retry-After`."""
 RETRY_AFTER_MAX_S = 10.0
 JSON = 'application/json'
-
-
-class _WithoutReadAhead(http.client.HTTPResponse):
-    """A response that leaves the bytes after its head in the socket."""
-
-    def __init__(self, sock: socket.socket, method: str) -> None:
-        super().__init__(sock, method=method)
-        self.fp = io.BufferedReader(self.fp.detach(), 1)
 
 
 class Http:
@@ -181,53 +181,85 @@ class Http:
         *,
         silence_s: float | None = None,
     ) -> Iterator[bytes]:
-        """Chunks as they arrive, until the server ends the answer. With a body the request is a POST."""
+        """Chunks as they arrive, until the server ends the answer. With a body the request is a POST.
+
+        silence_s:  the longest time between two chunks. Without it, pings show whether the server is still there.
+        """
         self.renew()
-        connection = self._open()
-        sock = connection.sock  # the connection forgets it if the answer says that it will be closed
         method = 'GET' if body is None else 'POST'
         clock = RealClock()
         give_up = clock.monotonic() + self.timeout_s
+        exchange = partial(self._exchange, method, self._url(path, params), body, headers, pings=silence_s is None)
         try:
-            response = self._send(connection, method, self._url(path, params), body, headers)
-            if response.status == 401 and self.renew(was_refused=True) and not isinstance(body, Iterator):
-                response.close()
-                connection.close()
-                connection = self._open()
-                sock = connection.sock
-                response = self._send(connection, method, self._url(path, params), body, headers)
-            if response.status >= 400:
-                raise error_of_response(response.status, response.read())
-            sock.settimeout(silence_s)
-            while True:
-                if self.timeout_s:
-                    if (left_s := give_up - clock.monotonic()) <= 0:
-                        raise TimeoutError('timed out')
-                    sock.settimeout(left_s)
-                if not (chunk := _read(response, 65_536)):
-                    return
-                yield chunk
+            with ExitStack() as opened:
+                response, set_timeout = opened.enter_context(exchange())
+                if response.status == 401 and self.renew(was_refused=True) and not isinstance(body, Iterator):
+                    opened.close()
+                    response, set_timeout = opened.enter_context(exchange())
+                if response.status >= 400:
+                    raise error_of_response(response.status, response.read())
+                set_timeout(silence_s)
+                while True:
+                    if self.timeout_s:
+                        if (left_s := give_up - clock.monotonic()) <= 0:
+                            raise TimeoutError('timed out')
+                        set_timeout(left_s)
+                    if not (chunk := _read(response, 65_536)):
+                        return
+                    yield chunk
         except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
             if self.timeout_s and clock.monotonic() >= give_up and (params or {}).get('watch'):
                 return  # the server ends it at the same time
             self.close()  # the kept connection may lead to the same failed server
             raise Unreachable(f'{method} {path}: {self._why(e)}') from None
-        finally:
-            connection.close()
 
     def wait_for(self, path: str, params: Mapping[str, Any], *, within_s: float) -> None:
         """Get a path whose answer may take longer than ANSWER_S, and discard its body."""
         self.renew()
-        connection = self._open()
         try:
-            connection.sock.settimeout(within_s)
-            response = self._send(connection, 'GET', self._url(path, params), None, None)
-            if response.status >= 400:
-                raise error_of_response(response.status, response.read())
+            with self._exchange('GET', self._url(path, params), pings=True, within_s=within_s) as (response, _):
+                if response.status >= 400:
+                    raise error_of_response(response.status, response.read())
         except (http.client.HTTPException, ConnectionError, TimeoutError, ssl.SSLError) as e:
             raise Unreachable(f'GET {path}: {self._why(e)}') from None
-        finally:
-            connection.close()
+
+    @contextmanager
+    def _exchange(
+        self,
+        method: str,
+        url: str,
+        body: Any = None,
+        headers: Mapping[str, str] | None = None,
+        *,
+        pings: bool,
+        within_s: float = 0,
+    ) -> Iterator[tuple[Response, Callable[[float | None], None]]]:
+        """Send a request on a new connection. Yields the response, and a function that sets the timeout of its reads.
+
+        pings:  use HTTP/2 if the server has it and the request has no body, and else the probes of TCP.
+        """
+        offers_http2 = pings and body in (None, b'')
+        with closing(self._open(offers_http2=offers_http2)) as connection:
+            sock = connection.sock  # the connection forgets it if the answer says that it will be closed
+            if within_s:
+                sock.settimeout(within_s)
+            if not (hasattr(sock, 'selected_alpn_protocol') and sock.selected_alpn_protocol() == 'h2'):
+                if pings:
+                    keep_alive(tcp_of(sock), connection.host, backpressure=True)
+                with self._send(connection, method, url, body, headers) as response:
+                    yield response, sock.settimeout
+                return
+            from kclient.blocking.http2 import Http2Exchange  # noqa: PLC0415 — most commands have no stream
+
+            authority = join_address(_encoded(connection.host).decode(), connection.port)
+            pseudo = {':method': method, ':scheme': 'https', ':authority': authority, ':path': url}
+            named = (*pseudo.items(), *self._headers(), *(headers or {}).items())
+            request = [(name.lower().encode(), value.strip().encode(errors='surrogateescape')) for name, value in named]
+            connection.sock = None
+            with closing(Http2Exchange(sock, request)) as exchange:
+                exchange.begin()
+                self._log(method, url, exchange)
+                yield exchange, exchange.settimeout
 
     def upgrade(
         self, path: str, params: Mapping[str, Any], protocol: str, headers: Mapping[str, str]
@@ -235,7 +267,7 @@ class Http:
         """Switch a new connection to a protocol. Returns its socket, and the answer's headers by lower-case names."""
         self.renew()
         connection = self._open()
-        connection.response_class = _WithoutReadAhead
+        connection.response_class = WithoutReadAhead
         url = urlsplit(self.server).path + _url(path, params)  # the time limit is not for what follows the upgrade
         try:
             response = self._send(
@@ -284,14 +316,18 @@ class Http:
             connection.putheader(name, value.encode(errors='surrogateescape'))
         connection.endheaders(data, encode_chunked=chunked)
         response = connection.getresponse()
-        self.log(f'{method} {without_login(self.server)}{url} {response.status} {response.reason}')
+        self._log(method, url, response)
         return response
+
+    def _log(self, method: str, url: str, response: Response) -> None:
+        self.log(f'{method} {without_login(self.server)}{url} {response.status} {response.reason}')
 
     def _connection(self) -> http.client.HTTPConnection:
         """The kept connection, or a new one if the server has closed it meanwhile."""
-        if self._kept is None or self._kept.sock is None or _readable(self._kept.sock):
+        if self._kept is None or self._kept.sock is None or is_spent(self._kept.sock):
             self.close()
             self._kept = self._open()
+            self._kept.response_class = OnKeptConnection
         return self._kept
 
     def _url(self, path: str, params: Mapping[str, Any] | None) -> str:
@@ -299,14 +335,18 @@ class Http:
         limit = {'timeout': f'{self.timeout_s:g}s'} if self.timeout_s else {}
         return urlsplit(self.server).path + _url(path, {**(params or {}), **limit})
 
-    def _open(self) -> http.client.HTTPConnection:
+    def _open(self, *, offers_http2: bool = False) -> http.client.HTTPConnection:
         problem = ''
+        tls = self.config.ssl_context() if offers_http2 else self._tls
+        if tls and offers_http2:
+            tls.set_alpn_protocols(('h2', 'http/1.1'))
         for server in sorted(self.config.servers, key=self._silent.__contains__):
             url = urlsplit(server)
             host = url.hostname or ''
             port = url.port or (443 if url.scheme == 'https' else 80)
             try:
-                connection = self._connect(url.scheme, host, port, proxy_for(server, self.config.proxy))
+                proxy = proxy_for(server, self.config.proxy)
+                connection = self._connect(host, port, tls if url.scheme == 'https' else None, proxy)
                 self.server = server
                 return connection
             except ConfigError as e:
@@ -348,10 +388,9 @@ class Http:
         why = self.why_refused()
         return f'{refused}. {why}' if why else f'{refused} - did you specify the right host or port?'
 
-    def _connect(self, scheme: str, host: str, port: int, proxy: str) -> http.client.HTTPConnection:
+    def _connect(self, host: str, port: int, tls: ssl.SSLContext | None, proxy: str) -> http.client.HTTPConnection:
         connection = http.client.HTTPConnection(host, port, timeout=ANSWER_S)
         connect_s = min(CONNECT_S, self.timeout_s or CONNECT_S)
-        tls = self._tls if scheme == 'https' else None
         try:
             raw = self._dial(host, port, tls, proxy=proxy, within_s=connect_s)
         except SelfIssued as e:
@@ -367,7 +406,7 @@ class Http:
         if proxy:
             from kclient.blocking.proxied import through  # noqa: PLC0415 — most commands meet no proxy
 
-            return through(proxy, (host, port), tls, name, within_s)
+            return through(proxy, (host, port), tls, name, within_s, proxy_tls=tls and self._tls)
         raw = socket.create_connection((_encoded(host), port), timeout=within_s)
         raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return tls.wrap_socket(raw, server_hostname=_encoded(name)) if tls else raw  # a failure closes the socket
@@ -384,14 +423,7 @@ def _encoded(host: str) -> Any:
     return host.encode('ascii' if host.isascii() else 'idna')
 
 
-def _readable(kept: socket.socket) -> bool:
-    """Whether an idle connection is readable, which means that it is closed or about to be."""
-    waiting = select.poll()
-    waiting.register(kept, select.POLLIN)
-    return bool(waiting.poll(0))
-
-
-def _read(response: http.client.HTTPResponse, bytes_max: int = 0) -> bytes:
+def _read(response: Response, bytes_max: int = 0) -> bytes:
     """The whole body; with a limit, the next piece, which is empty at the end. Raises ConnectionError if it was cut."""
     try:
         data = response.read1(bytes_max) if bytes_max else response.read()

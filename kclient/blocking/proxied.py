@@ -13,12 +13,21 @@ from kcore.network.trust import foreign_client
 
 
 def through(
-    proxy: str, address: tuple[str, int], tls: ssl.SSLContext | None, server_name: str, within_s: float
+    proxy: str,
+    address: tuple[str, int],
+    tls: ssl.SSLContext | None,
+    server_name: str,
+    within_s: float,
+    *,
+    proxy_tls: ssl.SSLContext | None,
 ) -> socket.socket:
-    """A connection to the address, with TLS if a context is given. Raises OSError, whose text has no password."""
+    """A connection to the address, with TLS if a context is given. Raises OSError, whose text has no password.
+
+    proxy_tls:  for an HTTPS proxy, which Go too judges by the server's authorities. It must not offer HTTP/2.
+    """
     url = urlsplit(proxy)
     if url.scheme != 'http':
-        return _through_other(url, address, tls, server_name, within_s)
+        return _through_other(url, address, tls, server_name, within_s, proxy_tls=proxy_tls)
     way = http.client.HTTPConnection(url.hostname or '', url.port or PROXY_PORTS['http'], timeout=within_s)
     headers = {}
     if url.username is not None:
@@ -34,7 +43,13 @@ def through(
 
 
 def _through_other(
-    url: SplitResult, address: tuple[str, int], tls: ssl.SSLContext | None, server_name: str, within_s: float
+    url: SplitResult,
+    address: tuple[str, int],
+    tls: ssl.SSLContext | None,
+    server_name: str,
+    within_s: float,
+    *,
+    proxy_tls: ssl.SSLContext | None,
 ) -> socket.socket:
     from python_socks import ProxyError, ProxyType  # noqa: PLC0415 — few machines have such a proxy
     from python_socks.sync.v2 import Proxy  # noqa: PLC0415
@@ -47,7 +62,7 @@ def _through_other(
         unquote(url.username or '') or None,
         unquote(url.password or '') or None,
         rdns=True,
-        proxy_ssl=None if is_socks else tls or foreign_client(),  # Go too judges a proxy by the server's authorities
+        proxy_ssl=None if is_socks else proxy_tls or foreign_client(),
     )
     try:
         stream = proxy.connect(*address, timeout=within_s)

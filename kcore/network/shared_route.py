@@ -14,8 +14,8 @@ from yarl import URL
 
 from kcore.network.dialer import Dialer
 from kcore.network.http2.client import ClientConnection
-from kcore.network.http2.fields import OF_CONNECTION, Field, Fields
-from kcore.network.http2.frames import PING, Code, StreamViolation, frame
+from kcore.network.http2.fields import OF_CONNECTION, Field, Fields, final_status
+from kcore.network.http2.frames import PING, Code, frame
 from kcore.network.http2.streams import Limits, Stream
 from kcore.network.route import ServerRoute
 
@@ -121,14 +121,10 @@ class StreamResponse:
         """Take a block of headers. Raises StreamViolation."""
         if self.status:
             return  # these are trailers
-        name, status = found[0] if found else (b'', b'')
-        if name != b':status' or len(status) != 3 or not status.isdigit():
-            raise StreamViolation('the status is invalid')
-        if status.startswith(b'1'):
-            return  # the final answer follows
-        self.status = int(status)
-        self.headers.extend([(_text(name), _text(value)) for name, value in found[1:]])
-        self._begun.set()
+        self.status = final_status(found)
+        if self.status:
+            self.headers.extend([(_text(name), _text(value)) for name, value in found[1:]])
+            self._begun.set()
 
     def on_data(self, data: bytes) -> None:
         self.content.feed_data(data)
@@ -161,18 +157,19 @@ class _SharedConnection(ClientConnection):
 
     async def get(self, url: URL, headers: Mapping[str, str]) -> StreamResponse:
         """Send a request, and wait for the headers of its answer. Raises ServerDisconnectedError."""
-        named = {name.lower().encode(): _bytes(value.strip()) for name, value in headers.items()}
+        named = [(name.lower().encode(), _bytes(value.strip())) for name, value in headers.items()]  # names may repeat
         pseudo = {
             b':method': b'GET',
             b':scheme': b'https',
-            b':authority': named.pop(b'host'),
+            b':authority': dict(named)[b'host'],
             b':path': _bytes(url.raw_path_qs),
         }
         try:
             stream = self.open_stream()
         except ConnectionError as e:
             raise aiohttp.ServerDisconnectedError(str(e)) from e
-        stream.begin([field for field in (pseudo | named).items() if field[0] not in OF_CONNECTION], end=True)
+        plain = [field for field in named if field[0] != b'host' and field[0] not in OF_CONNECTION]
+        stream.begin([*pseudo.items(), *plain], end=True)
         response = StreamResponse(self, stream, url)
         try:
             await response.start()
@@ -225,13 +222,14 @@ class SharedRoute:
         self, path: str, params: Mapping[str, str], headers: Mapping[str, str]
     ) -> aiohttp.ClientResponse | StreamResponse:
         """Send a request, and follow no redirect. The caller reads or closes the body. Raises ClientError."""
-        if self._dialer is not None:
-            url = self._plain.url(path, params)
-            await self._plain.model()
-            connection = await self._with_room()
-            if connection is not None:
-                return await connection.get(url, self._plain.headers('GET', headers, None))
-        return await self._plain.request('GET', path, params, headers, None)
+        shared = await self.get_shared(self._plain.url(path, params), headers) if self._dialer else None
+        return shared or await self._plain.request('GET', path, params, headers, None)
+
+    async def get_shared(self, url: URL, headers: Mapping[str, str]) -> StreamResponse | None:
+        """Like `get`, but sends nothing and returns None if the server has no HTTP/2."""
+        await self._plain.model()
+        connection = await self._with_room()
+        return await connection.get(url, self._plain.headers('GET', headers, None)) if connection else None
 
     async def _with_room(self) -> _SharedConnection | None:
         """A connection that takes another stream; None if the server has no HTTP/2. Raises ClientError."""

@@ -20,7 +20,6 @@ from kcore.meta.gvk import EVENTS
 from kcore.meta.objects import Obj
 from kcore.meta.times import age, parse_time
 from kctl import printers
-from kctl.verbs.get import WATCH_SILENCE_S
 from kctl.verbs.lib import completing, flags, writing
 from kctl.verbs.lib.session import Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import PAGE, Selection
@@ -87,11 +86,7 @@ def _field_selector(session: Session, about: str) -> str:
 def _watched(session: Session, selection: Selection) -> Iterator[Obj]:
     """The present Events, and then each new or repeated one. Raises ApiError."""
     params = {'watch': 'true', 'fieldSelector': selection.fields, 'limit': str(PAGE)}
-    silence_s = None
-    if len(session.config.servers) > 1:  # only Kubeling's kubeconfigs name several
-        params['allowWatchBookmarks'] = 'true'
-        silence_s = WATCH_SILENCE_S
-    for line in session.http.lines(EVENTS.path(selection.namespace), params, silence_s=silence_s):
+    for line in session.http.lines(EVENTS.path(selection.namespace), params):
         change = json.loads(line)
         if change['type'] == 'ERROR':
             raise ApiError(change['object'])

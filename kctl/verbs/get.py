@@ -19,8 +19,6 @@ from kctl.verbs.lib.targets import Selection, Target
 Chosen = Target | Selection
 
 TABLE = ','.join(f'application/json;as=Table;v={v};g=meta.k8s.io' for v in ('v1', 'v1beta1')) + ',application/json'
-WATCH_SILENCE_S = 75.0
-"""Our API server sends a bookmark every minute, so one that is silent for this long hangs."""
 
 
 @click.command('get', cls=Verb)
@@ -168,12 +166,8 @@ class Getting:
             params |= {'resourceVersion': '0', 'fieldSelector': f'metadata.name={what.name}'}
         else:
             params |= {'labelSelector': what.labels, 'fieldSelector': what.fields}
-        silence_s = None
-        if len(self.session.config.servers) > 1:  # only Kubeling's kubeconfigs name several
-            params['allowWatchBookmarks'] = 'true'
-            silence_s = WATCH_SILENCE_S
         path = what.known.resource.path(what.namespace)
-        for line in self.session.http.lines(path, params, silence_s=silence_s, **self.how):
+        for line in self.session.http.lines(path, params, **self.how):
             event = json.loads(line)
             kind = event['type']
             obj = event['object']

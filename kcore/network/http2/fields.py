@@ -74,6 +74,14 @@ def next_head(fields: Fields, last_fields: Fields, last: Head) -> Head:
     return request_head(fields, set(last.headers))
 
 
+def final_status(fields: Fields) -> int:
+    """The status in a response's headers; 0 if it is only informational. Raises StreamViolation."""
+    name, status = fields[0] if fields else (b'', b'')
+    if name != b':status' or len(status) != 3 or not status.isdigit():
+        raise StreamViolation('the status is invalid')
+    return 0 if status.startswith(b'1') else int(status)
+
+
 def check_field(name: bytes, value: bytes) -> None:
     """Check a header's name and value. Raises StreamViolation."""
     if not _NAME(name) or _CONTROL(value) or name in OF_CONNECTION or (name == b'te' and value != b'trailers'):

@@ -8,8 +8,6 @@ import contextlib
 import json
 import os
 import sys
-import termios
-import tty
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
@@ -18,6 +16,7 @@ from kclient.blocking.websocket import WebSocket
 from kclient.errors import ApiError
 from kcore.meta.gvk import PODS
 from kcore.meta.objects import Obj
+from kctl.verbs.lib.raw_terminal import Terminal, raw_terminal
 from kctl.verbs.lib.session import Session, warn
 
 STDIN, STDOUT, STDERR, STATUS, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
@@ -62,10 +61,11 @@ def connect(session: Session, pod: Obj, container: str, streams: Streams, comman
 class Program:
     """A program in a container. It gets its input only while its output is read."""
 
-    def __init__(self, connection: WebSocket, streams: Streams) -> None:
+    def __init__(self, connection: WebSocket, streams: Streams, terminal: Terminal | None) -> None:
         self.code = 0
         """The exit code, once the output has ended."""
         self._connection = connection
+        self._terminal = terminal
         self._read = streams.read
         self._has_input = streams.stdin
 
@@ -87,12 +87,17 @@ class Program:
         raise Unreachable('the connection ended without the outcome of the command')
 
     def _feed_or_wait(self) -> None:
-        if not (self._has_input and self._connection.can_send):
-            self._connection.wait()
-        elif self._read:
+        wants_input = self._has_input and self._connection.can_send
+        if wants_input and self._read:
             self._feed(self._read())
-        elif self._connection.wait(sys.stdin.fileno()):
-            self._feed(os.read(sys.stdin.fileno(), CHUNK))
+            return
+        keyboard = [sys.stdin.fileno()] if wants_input else []
+        readable = self._connection.wait(*([self._terminal.resized] if self._terminal else []), *keyboard)
+        if self._terminal and self._terminal.resized in readable:
+            columns, lines = self._terminal.take_size()
+            self._connection.send(bytes([RESIZE]) + json.dumps({'Width': columns, 'Height': lines}).encode())
+        if keyboard and keyboard[0] in readable:
+            self._feed(os.read(keyboard[0], CHUNK))
 
     def _feed(self, data: bytes) -> None:
         self._has_input = bool(data)
@@ -114,31 +119,8 @@ def running(session: Session, pod: Obj, container: str, streams: Streams, comman
         raise CommandError(f'unable to upgrade connection: {e}') from None
     except Unreachable as e:
         raise Unreachable(f'unable to connect to the container: {e}') from None
-    with contextlib.closing(connection), _raw_terminal(streams.tty):
-        if streams.tty:
-            connection.send(bytes([RESIZE]) + _terminal_size())
-        yield Program(connection, streams)
-
-
-def _terminal_size() -> bytes:
-    import shutil  # noqa: PLC0415 — it loads the compression libraries
-
-    size = shutil.get_terminal_size()
-    return json.dumps({'Width': size.columns, 'Height': size.lines}).encode()
-
-
-@contextlib.contextmanager
-def _raw_terminal(wanted: bool) -> Iterator[None]:
-    """Put the terminal into raw mode during the block, so that every key goes to the other side as it is."""
-    if not wanted:
-        yield
-        return
-    before = termios.tcgetattr(sys.stdin)
-    tty.setraw(sys.stdin, termios.TCSANOW)  # the default would discard what was typed ahead
-    try:
-        yield
-    finally:
-        termios.tcsetattr(sys.stdin, termios.TCSADRAIN, before)
+    with contextlib.closing(connection), raw_terminal() if streams.tty else contextlib.nullcontext() as terminal:
+        yield Program(connection, streams, terminal)
 
 
 def _exit_code(status: Obj) -> int:

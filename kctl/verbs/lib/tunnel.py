@@ -8,11 +8,15 @@ from collections.abc import AsyncIterator, Iterable
 from urllib.parse import urlsplit
 
 from kclient.blocking.errors import CommandError, Unreachable, error_of_response
+from kclient.blocking.http import ANSWER_S
+from kclient.blocking.websocket import UNANSWERED_MAX
+from kclient.blocking.wire import PING_S
 from kclient.kubeconfig import ClientConfig
 from kcore.env import Env
 from kcore.env.net import Network
 from kcore.network.switching import Address, DuplexStream, UpgradeError, dial_upgrade
-from knode.server.streams.spdy import DATA, RST_STREAM, SYN_STREAM, Spdy, SpdyError, control_frame, data_frame
+from kcore.tasks import first
+from knode.server.streams.spdy import DATA, PING, RST_STREAM, SYN_STREAM, Spdy, SpdyError, control_frame, data_frame
 
 PROTOCOL = 'portforward.k8s.io'
 WAITING_FRAMES_MAX = 4
@@ -54,6 +58,8 @@ class Tunnel:
         self._ids = itertools.count(1, 2)
         self._requests = itertools.count()
         self._streams: dict[int, Connection] = {}
+        self._unanswered: int | None = None
+        """The pings since the server's last bytes; None while the tunnel is not read."""
         self.failed = asyncio.Event()
         """A connection has ended with an error at the pod."""
 
@@ -75,15 +81,16 @@ class Tunnel:
         sent += [('X-Stream-Protocol-Version', PROTOCOL), ('Content-Length', '0')]
         try:
             address = Address(server.hostname, port, config.ssl_context())
-            answer = await dial_upgrade(
-                network or Env.real().net, address, ('POST', server.path.rstrip('/') + path), sent
-            )
+            async with asyncio.timeout(ANSWER_S):
+                answer = await dial_upgrade(
+                    network or Env.real().net, address, ('POST', server.path.rstrip('/') + path), sent
+                )
             if answer.status != 101:
                 why = error_of_response(answer.status, await answer.body(REFUSAL_BYTES_MAX))
                 answer.connection.close()
                 raise CommandError(f'error upgrading connection: {why}')
         except (OSError, UpgradeError) as e:
-            raise Unreachable(f'port-forward: {e}') from None
+            raise Unreachable(f'port-forward: {str(e) or "timed out"}') from None
         return cls(answer.connection)
 
     @contextlib.asynccontextmanager
@@ -117,13 +124,9 @@ class Tunnel:
         await self._duplex.send(data)
 
     async def run(self) -> None:
-        """Dispatch frames until the other side closes. Raises Unreachable if it breaks the protocol."""
+        """Dispatch frames until the other side closes or is lost. Raises Unreachable if it breaks the protocol."""
         try:
-            while data := await self._duplex.receive():
-                for frame in self._spdy.receive(data):
-                    found = self._streams.get(frame.stream)
-                    if found is not None and frame.kind in {DATA, RST_STREAM}:
-                        await self._take(found, frame.stream, frame.data, last=frame.fin or frame.kind == RST_STREAM)
+            await first(self._dispatch(), self._ping_until_lost())
         except SpdyError as e:
             raise Unreachable(f'port-forward: {e}') from None
         finally:
@@ -131,6 +134,28 @@ class Tunnel:
                 connection.reported.set()
                 if not connection.arrived.full():
                     connection.arrived.put_nowait(b'')
+
+    async def _dispatch(self) -> None:
+        self._unanswered = 0
+        while data := await self._duplex.receive():
+            self._unanswered = None
+            for frame in self._spdy.receive(data):
+                found = self._streams.get(frame.stream)
+                if found is not None and frame.kind in {DATA, RST_STREAM}:
+                    await self._take(found, frame.stream, frame.data, last=frame.fin or frame.kind == RST_STREAM)
+            self._unanswered = 0
+
+    async def _ping_until_lost(self) -> None:
+        """Keep a balancer from closing the tunnel as idle. Source: client-go transport/spdy/spdy.go."""
+        for number in itertools.count(1, 2):  # a client's are odd
+            await asyncio.sleep(PING_S)
+            if self._unanswered is not None:
+                self._unanswered += 1
+                if self._unanswered > UNANSWERED_MAX:
+                    break
+            with contextlib.suppress(ConnectionError):  # `_dispatch` ends after the last frames
+                self._duplex.send_nowait(control_frame(PING, 0, struct.pack('>I', number)))
+        self._duplex.abort()
 
     async def _take(self, connection: Connection, stream: int, data: bytes, *, last: bool) -> None:
         if stream == connection.error:

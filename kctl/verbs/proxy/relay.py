@@ -22,6 +22,9 @@ from kclient.proxies import proxy_for
 from kcore.contracts.causes import CAUSE_HEADER
 from kcore.env import Env
 from kcore.network import http, switching
+from kcore.network.dialer import Dialer
+from kcore.network.route import open_route
+from kcore.network.shared_route import SharedRoute, StreamResponse
 from kcore.network.streamed import Relayed
 from kctl.verbs.lib.routed import NotConnected, network_to
 from kctl.verbs.lib.session import warn
@@ -51,6 +54,8 @@ class ApiRelay:
     """The way to the API servers of a client, whose credentials it takes anew for each request."""
 
     _web: aiohttp.ClientSession
+    _streams: aiohttp.ClientSession
+    """The session of the HTTP/2 connections."""
 
     def __init__(self, client: Http, *, appends_server_path: bool) -> None:
         self._client = client
@@ -59,14 +64,18 @@ class ApiRelay:
         self._renewal = asyncio.Lock()
         self._refused: _Access | None = None
         """The credentials that last got a 401. As in kubectl, the next request renews them."""
+        self._routes: dict[str, tuple[ClientConfig, SharedRoute]] = {}
+        """The HTTP/2 connections to each server, with the configuration that they were made for."""
         self._first_choice = client.server
         """The server to ask first. It changes when that one cannot be reached."""
 
     @asynccontextmanager
     async def connections(self) -> AsyncIterator[None]:
         """`forward` works within this block."""
-        unlimited = http.session(Env.real(), connections=0, proxy_for=self._proxy_for)  # each watch keeps one
-        async with unlimited as self._web:
+        async with (
+            http.session(Env.real(), connections=0, proxy_for=self._proxy_for) as self._web,
+            http.session(Env.real(), connections=0, **http.VERBATIM_OPTIONS) as self._streams,
+        ):
             yield
 
     async def _proxy_for(self, url: URL) -> str:
@@ -111,10 +120,11 @@ class ApiRelay:
     async def _exchange(
         self, request: web.Request, access: _Access, base: str, target: str, headers: CIMultiDict[str]
     ) -> web.StreamResponse:
+        url = URL(base + target, encoded=True)
         try:
-            answer = await self._web.request(
+            answer = await self._follow(request, access, url, headers) or await self._web.request(
                 request.method,
-                URL(base + target, encoded=True),
+                url,
                 headers=headers,
                 data=request.content if request.body_exists else None,
                 allow_redirects=False,
@@ -124,16 +134,34 @@ class ApiRelay:
             )
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as e:
             raise NotConnected(http.failure_text(e)) from None
-        async with answer:
+        with closing(answer):  # a connection whose answer is complete is back in the pool by then
             response = Relayed(status=answer.status, headers=_end_to_end(answer.headers))
             try:
                 await response.prepare(request)
-                async for chunk in answer.content.iter_any():
+                while chunk := await answer.content.readany():
                     await response.write(chunk)
             except aiohttp.ClientError, ConnectionError:
                 if request.transport is not None:  # without the final chunk, so that the client sees the break
                     request.transport.abort()
             return response
+
+    async def _follow(
+        self, request: web.Request, access: _Access, url: URL, headers: CIMultiDict[str]
+    ) -> StreamResponse | None:
+        """Send a watch or the request for a followed log by HTTP/2, which has pings. None if that is not possible."""
+        config = access.config
+        server = str(url.origin())
+        is_endless = 'watch' in request.query or 'follow' in request.query or '/watch/' in request.path
+        is_direct = url.scheme == 'https' and not proxy_for(server, config.proxy)
+        if not (is_endless and is_direct and request.method == 'GET') or request.body_exists:
+            return None
+        if server not in self._routes or self._routes[server][0] is not config:
+            clock = Env.real().clock
+            tls = config.ssl_context()
+            assert tls is not None
+            dialer = Dialer(self._streams, clock, server, tls=tls, server_name=config.server_name)
+            self._routes[server] = config, SharedRoute(dialer, open_route(self._streams, clock, server))
+        return await self._routes[server][1].get_shared(url, headers)
 
     async def _upgrade(
         self, request: web.Request, access: _Access, base: str, target: str, headers: CIMultiDict[str]

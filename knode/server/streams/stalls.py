@@ -2,6 +2,7 @@
 
 The node does not read such a client's connection, so it does not see the end of it. Only a write shows that.
 No pong is awaited: that of a live client waits behind its input, and some clients respond only while they read.
+The pings also tell such a client that the node is there, although its own pings wait unanswered.
 Other connections get no pings, as from a kubelet. TCP keepalive ends them if the client's machine is gone.
 """
 
@@ -9,7 +10,7 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 
-PING_S = 30.0
+PING_S = 15.0
 """The interval of the pings to a client whose input is stalled."""
 
 
@@ -27,10 +28,9 @@ class Stalls:
             self._delivery = None
 
     async def until_lost(self, ping: Callable[[], Awaitable[None]]) -> None:
-        """Ping the client whenever a delivery has lasted a whole interval, and return when that fails."""
+        """Ping the client in each interval that ends while a delivery waits, and return when that fails."""
         with contextlib.suppress(ConnectionError):
             while True:
-                before = self._delivery
                 await asyncio.sleep(PING_S)
-                if before is not None and before is self._delivery:
+                if self._delivery is not None:
                     await ping()

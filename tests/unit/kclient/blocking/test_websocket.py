@@ -70,7 +70,7 @@ def test_nothing_arrives_or_is_sent_after_the_servers_closing_frame(ends):
 
 def test_endless_output_is_read_in_turns_without_a_wait_between_them(ends, monkeypatch):
     client, server = ends
-    monkeypatch.setattr('kclient.blocking.websocket.TURN_BYTES', 3)
+    monkeypatch.setattr('kclient.blocking.wire.TURN_BYTES', 3)
     server.sendall(b'\x82\1a' + b'\x82\1b')
     for message in (b'a', b'b'):
         assert [*client.arrived()] == [message]

@@ -3,6 +3,8 @@
 import io
 import json
 import os
+import select
+import signal
 import sys
 import tarfile
 import termios
@@ -10,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kclient.blocking.errors import CommandError
+from kclient.blocking.errors import CommandError, Unreachable
 from kctl.main import main
 from kctl.verbs.lib.session import Session
 from kctl.verbs.lib.streams import PROTOCOLS, Streams, connect
@@ -45,9 +47,11 @@ class Connection:
         return bool(self.messages)
 
     def wait(self, *others):
-        return bool(others) and self.has_input
+        return select.select(others, [], [], 0)[0] if self.has_input else []
 
     def arrived(self):
+        if isinstance(self.messages[0], Exception):
+            raise self.messages[0]
         return [self.messages.pop(0)]
 
     def send(self, message):
@@ -112,22 +116,54 @@ def test_standard_input_is_sent_when_both_ends_are_ready(connection, state, sent
     assert connection.sent == sent
 
 
-def test_a_terminal_tells_its_size_and_is_raw_until_the_program_ends(connection, monkeypatch):
-    def note_echo(_=b''):
-        echoes.append(bool(termios.tcgetattr(terminal)[3] & termios.ECHO))
-
-    echoes = []
-    monkeypatch.setenv('COLUMNS', '101')
-    monkeypatch.setenv('LINES', '33')
-    connection.messages = [b'\1$ ', SUCCESS]
+@pytest.fixture
+def terminal(monkeypatch):
     outer, inner = os.openpty()
-    with open(outer, 'rb'), open(inner) as terminal:
-        monkeypatch.setattr(sys, 'stdin', terminal)
-        assert run(tty=True, write=note_echo) == 0
-        note_echo()
-    assert echoes == [False, True]
+    with open(outer, 'rb'), open(inner) as opened:
+        monkeypatch.setattr(sys, 'stdin', opened)
+        yield opened
+
+
+def echoes(terminal):
+    return bool(termios.tcgetattr(terminal)[3] & termios.ECHO)
+
+
+def test_a_terminal_is_raw_until_the_program_ends(connection, terminal):
+    seen = []
+    connection.messages = [b'\1$ ', SUCCESS]
+    assert run(tty=True, write=lambda _: seen.append(echoes(terminal))) == 0
+    assert [*seen, echoes(terminal)] == [False, True]
     assert connection.params.keys() & {'tty', 'stderr'} == {'tty'}
-    assert [(message[0], json.loads(message[1:])) for message in connection.sent] == [(4, {'Width': 101, 'Height': 33})]
+
+
+@pytest.mark.parametrize(('first', 'told'), [((30, 100), (30, 100)), ((0, 0), (24, 80))])
+def test_a_terminal_tells_each_of_its_sizes_once(connection, terminal, monkeypatch, first, told):
+    def grow(_):
+        termios.tcsetwinsize(terminal, (50, 160))
+        signal.raise_signal(signal.SIGWINCH)
+
+    monkeypatch.setenv('COLUMNS', '7')  # a shell may export it, and it does not follow the window
+    termios.tcsetwinsize(terminal, first)
+    handler = signal.getsignal(signal.SIGWINCH)
+    connection.messages = [b'', b'\1$ ', b'', b'', SUCCESS]
+    assert run(stdin=True, tty=True, write=grow) == 0
+    sizes = [(4, {'Height': lines, 'Width': columns}) for lines, columns in (told, (50, 160))]
+    assert [(message[0], json.loads(message[1:])) for message in connection.sent] == sizes
+    assert signal.getsignal(signal.SIGWINCH) == handler
+
+
+def test_the_terminal_is_restored_when_the_server_is_lost(connection, terminal):
+    connection.messages = [Unreachable('lost')]
+    with pytest.raises(Unreachable, match='lost'):
+        run(stdin=True, tty=True)
+    assert echoes(terminal)
+
+
+def test_the_terminal_is_restored_when_the_command_is_terminated(connection, terminal):
+    connection.messages = [b'\1$ ', SUCCESS]
+    with pytest.raises(SystemExit, match='143'):
+        run(tty=True, write=lambda _: signal.raise_signal(signal.SIGTERM))
+    assert echoes(terminal)
 
 
 CONTENT = bytes(range(256)) * 2000
