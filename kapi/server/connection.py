@@ -10,6 +10,7 @@ from aiohttp import web
 
 from kapi.flow.turns import FlowReadLimiter
 from kcore import tasks
+from kcore.network.holders import Holder, Holders
 from kcore.network.request_heads import BoundedConnection
 from kcore.network.served_request import HttpRequest
 
@@ -55,6 +56,7 @@ class Connection(BoundedConnection):
         manager: web.Server,
         serve: Serve,
         *,
+        holders: Holders,
         multiplex: Callable[[asyncio.Transport], None],
         reads: FlowReadLimiter | None = None,
         **options: Any,
@@ -62,6 +64,11 @@ class Connection(BoundedConnection):
         """Set up an HTTP/1.1 connection. `multiplex` takes the transport of a client that has chosen HTTP/2."""
         super().__init__(manager, **options)
         self._serve = serve
+        self._holders = holders
+        self.holder: Holder | None = None
+        """The user for whom the connection counts; None before its first request."""
+        self.shortage = ''
+        """Why the connection is surplus, if it is."""
         self._multiplex = multiplex
         self._reads = reads
         self._held = b''
@@ -87,8 +94,18 @@ class Connection(BoundedConnection):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         super().connection_lost(exc)
+        if self.holder is not None:
+            self._holders.leave(self.holder)
+            self.holder = None
         if self.on_left is not None:
             self.on_left()
+
+    def count_for(self, user: str) -> str:
+        """Make a user the holder. Returns the reason if the connection is beyond that user's share."""
+        if self.transport is None:
+            return ''
+        self.holder, shortage = self._holders.enter(user, self.transport)
+        return shortage
 
     def pause_writing(self) -> None:
         self.is_full = True

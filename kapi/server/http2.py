@@ -15,6 +15,7 @@ from kapi.flow.turns import FlowReadLimiter
 from kapi.server.connection import Connection, Serve
 from kcore import tasks
 from kcore.env.accepting import shed_when_idle
+from kcore.network.holders import Holder, Holders
 from kcore.network.http2.fields import Head
 from kcore.network.http2.frames import Code, StreamViolation
 from kcore.network.http2.server import ServerConnection
@@ -44,7 +45,8 @@ class Shared:
     idle_s: float
     """The timeout for a connection without requests, and for a client to read the end of a response."""
     handlers_max: int
-    """The limit of handlers over all connections. Beyond it, a connection gets only its even share."""
+    """The limit of handlers over all connections. Beyond it, users and their connections get only even shares."""
+    holders: Holders
     handlers: int = 0
     connections: dict[Http2Connection, None] = field(default_factory=dict)
 
@@ -56,6 +58,10 @@ class Http2Connection(ServerConnection):
         self.flow = UNCLASSIFIED_FLOW
         """The flow of the last request; empty for exempt flows."""
         self.handlers: dict[StreamRequest, asyncio.Task[None]] = {}
+        self.holder: Holder | None = None
+        """The user for whom the connection counts; None before its first request."""
+        self.shortage = ''
+        """Why the connection is surplus, if it is."""
         self.idle_since = self._loop.time()
         self._peer = transport.get_extra_info('peername')
         self._is_lost = False
@@ -71,12 +77,25 @@ class Http2Connection(ServerConnection):
 
     def on_request(self, stream: Stream, head: Head) -> None:
         shared = self.shared
-        has_its_share = len(self.handlers) * len(shared.connections) >= shared.handlers_max
-        if len(self.handlers) >= HANDLERS_MAX or (has_its_share and shared.handlers >= shared.handlers_max):
+        if len(self.handlers) >= HANDLERS_MAX or (shared.handlers >= shared.handlers_max and self._has_its_share()):
             raise StreamViolation('too many requests are being served', Code.REFUSED_STREAM)
         request = stream.receiver = StreamRequest(self, stream, head, remote=self._peer[0] if self._peer else None)
         request.task = self.handlers[request] = tasks.start_detached('request', self._serve(request))
         shared.handlers += 1
+        if self.holder is not None:
+            self.holder.handlers += 1
+
+    def _has_its_share(self) -> bool:
+        shared = self.shared
+        if self.holder is not None and self.holder.handlers * len(shared.holders.by_user) < shared.handlers_max:
+            return False
+        return len(self.handlers) * len(shared.connections) >= shared.handlers_max
+
+    def count_for(self, user: str) -> str:
+        """Make a user the holder. Returns the reason if the connection is beyond that user's share."""
+        self.holder, shortage = self.shared.holders.enter(user, self.transport)
+        self.holder.handlers += len(self.handlers)
+        return shortage
 
     async def _serve(self, request: StreamRequest) -> None:
         stream = request.stream
@@ -92,6 +111,8 @@ class Http2Connection(ServerConnection):
             request.transport = request.on_left = None
             del self.handlers[request]
             self.shared.handlers -= 1
+            if self.holder is not None:
+                self.holder.handlers -= 1
             self.idle_since = self._loop.time()
             self._leave()
 
@@ -122,6 +143,9 @@ class Http2Connection(ServerConnection):
     def _leave(self) -> None:
         if self._is_lost and not self.handlers:
             self.shared.connections.pop(self, None)
+            if self.holder is not None:
+                self.shared.holders.leave(self.holder)
+                self.holder = None
 
     def abort(self, why: str) -> None:
         log.info('connection was closed', why=why, peer=str(self._peer))
@@ -140,15 +164,6 @@ def connection_of(request: HttpRequest) -> Connection | Http2Connection | None:
     """The connection of a request; None if it did not come through a `Listener`."""
     protocol: object = request.protocol
     return protocol if isinstance(protocol, (Connection, Http2Connection)) else None
-
-
-def when_left(request: HttpRequest, callback: Callable[[], None]) -> None:
-    """Call `callback` when the request's HTTP/2 stream is reset.
-
-    A waiting handler must then end, because the client opens another stream in its place.
-    """
-    if isinstance(request, StreamRequest):
-        request.on_left = callback
 
 
 def when_abandoned(request: HttpRequest, callback: Callable[[], None]) -> None:

@@ -22,12 +22,13 @@ from kapi.server.http2 import Http2Connection, Shared
 from kcore import routine, tasks
 from kcore.env import accepting, common_port
 from kcore.env.net import Acceptor, Incoming, Network
+from kcore.network.holders import Holders
 from kcore.network.request_heads import HEAD_BYTES_MAX
 
 log = structlog.get_logger('kapi.listener')
 
 CONNECTIONS_MAX = 10_000
-"""The most open connections; a further one is closed at once."""
+"""The most open connections; a further one is closed at once. Users share them by `kcore.network.holders`."""
 HEADER_BYTES_MAX = 64 * 1024
 """The longest header line; a longer one gets 400. The request line may be longer: it holds the command of an exec."""
 REQUEST_S = 30.0
@@ -74,13 +75,15 @@ class Listener(web.Server):
         self._reads = turns.reads if turns is not None else None
         self._connections_max = connections_max
         self._request_s = request_s
-        self._http2 = Shared(handler, self._reads, keepalive_timeout, connections_max)
+        self._holders = Holders(connections_max, 'the API server')
+        self._http2 = Shared(handler, self._reads, keepalive_timeout, connections_max, self._holders)
         self._sweeping: routine.Timer | None = None
 
     def __call__(self) -> Connection:
         return Connection(
             self,
             self._serve,
+            holders=self._holders,
             multiplex=self._multiplex,
             reads=self._reads,
             keepalive_timeout=self._keepalive_s,

@@ -32,11 +32,12 @@ from kapi.registry.options import text
 from kapi.server import audit, browsers, causes, faults, leniencies, siblings
 from kapi.server.accounting import count_long_running, record_metrics
 from kapi.server.authorization import AuthorizationError, authorize, impersonate
-from kapi.server.connection import WireResponse
+from kapi.server.connection import Connection, WireResponse
 from kapi.server.context import Context, Reply
 from kapi.server.dispatch import dispatch
-from kapi.server.http2 import UNCLASSIFIED_FLOW, connection_of, when_abandoned
+from kapi.server.http2 import UNCLASSIFIED_FLOW, Http2Connection, connection_of, when_abandoned
 from kapi.server.respond import choose_form, error_reply, error_text, not_found_text, write_response
+from kcore.env.accepting import RESERVE_S, shed
 from kcore.env.openfiles import SHORTAGE
 from kcore.loop_delay import serves_requests
 from kcore.meta.times import parse_duration
@@ -52,6 +53,8 @@ DISCONNECT_GRACE_S = 0.1
 
 One that still waits, for a leader or a webhook, could later undo the client's next write. kube-apiserver ends it too.
 """
+REFUSED_GRACE_S = 0.1
+"""How long a surplus connection outlives the refusal of its long request. A client that leaks may never close it."""
 _MULTI_SEAT_VERBS = frozenset({'list', 'watch', 'deletecollection'})
 """The verbs whose requests can take more than one seat, because they may read many objects."""
 
@@ -103,11 +106,13 @@ async def fairness(ctx: Context) -> None:
     flow_control = ctx.server.fairness
     caller = ctx.caller
     caller.user = ctx.user.name
+    connection = connection_of(ctx.raw)
+    if connection and connection.holder is None:
+        _count_connection(ctx, connection)
     if not info.long_running or info.verb == 'watch':
         ticket = flow_control.classify(info, ctx.user)
         flow_control.loop_budget.note_request(ticket.flow)
         ctx.response_headers |= ticket.headers
-        connection = connection_of(ctx.raw)
         if connection:
             # The flow limits how fast the connection's next requests are parsed. Only system:masters is exempt.
             # Any client's health probes skip the queues below, so without this limit a flood of them would
@@ -124,6 +129,20 @@ async def fairness(ctx: Context) -> None:
                 key = in_flight.enter(info, caller.user, is_limited=ticket.level.exempt)
                 caller.seats.append(partial(in_flight.leave, key))
     ctx.passed_flow_control = True
+
+
+def _count_connection(ctx: Context, connection: Connection | Http2Connection) -> None:
+    """Count a connection for the user of its first request, and close it after that one if it is surplus."""
+    shortage = connection.count_for(ctx.impersonator or ctx.user.name)
+    if not shortage or inflight.is_system(ctx.user) or connection.transport is None:
+        return
+    connection.shortage = shortage
+    grace_s = REFUSED_GRACE_S if ctx.info.long_running else RESERVE_S
+    if isinstance(connection, Connection):
+        ctx.response_headers['Connection'] = 'close'
+        shed(connection.transport, lambda: connection.busy, grace_s)
+    else:
+        shed(connection.transport, lambda: connection.handlers, grace_s)
 
 
 def _seats(ctx: Context, seats_max: int) -> int:
@@ -151,7 +170,7 @@ def negotiate(ctx: Context) -> None:
 def hold_place(ctx: Context) -> None:
     """Take a place for a stream that another server feeds. Raises TooManyRequests.
 
-    Only the cluster's own components may keep a connection in the reserve of descriptors, as a watch would.
+    Only the cluster's own components may keep a connection in the reserve of descriptors or beyond their share.
     """
     info = ctx.info
     if not info.long_running:
@@ -159,6 +178,8 @@ def hold_place(ctx: Context) -> None:
     connection = connection_of(ctx.raw)
     if connection and connection.is_in_reserve and not inflight.is_system(ctx.user):
         raise TooManyRequests(f'the API server {SHORTAGE}')
+    if connection and connection.shortage:
+        raise TooManyRequests(connection.shortage)
     if ctx.remote is not None:  # a request to an aggregated API takes its own
         return
     if info.subresource in requestinfo.LONG_SUBRESOURCES or info.path == requestinfo.LOG_TAIL:
@@ -250,6 +271,8 @@ async def serve(ctx: Context) -> WireResponse:
 async def _delay_refusal(ctx: Context) -> None:
     """Let other requests run before a refusal is sent, because the client may retry at once."""
     connection = connection_of(ctx.raw)
+    if connection and connection.holder is None:
+        _count_connection(ctx, connection)
     if connection and connection.flow in {'', UNCLASSIFIED_FLOW}:
         connection.flow = REFUSED_FLOW
     await ctx.server.fairness.loop_budget.refusals.wait_for_budget()

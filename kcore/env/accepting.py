@@ -37,16 +37,21 @@ def shed_when_idle(transport: asyncio.Transport, is_busy: Callable[[], object]) 
     """
     if may_serve_client(transport):
         return False
+    shed(transport, is_busy, RESERVE_S)
+    return True
+
+
+def shed(transport: asyncio.Transport, is_busy: Callable[[], object], every_s: float) -> None:
+    """End a connection at the first check that finds it idle. An orderly close would wait for its client."""
     loop = asyncio.get_running_loop()
 
     def check() -> None:
         if not transport.is_closing() and (is_busy() or transport.get_write_buffer_size()):
-            loop.call_later(RESERVE_S, check)
+            loop.call_later(every_s, check)
         else:
             transport.abort()
 
-    loop.call_later(RESERVE_S, check)
-    return True
+    loop.call_later(every_s, check)
 
 
 class RealServer:

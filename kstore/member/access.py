@@ -36,12 +36,16 @@ REFUSAL_S = 1.0
 _NOBODY = Caller('')
 
 
+def common_name(certificate: Mapping[str, Any]) -> str:
+    names = [value for part in certificate.get('subject', ()) for kind, value in part if kind == 'commonName']
+    return names[-1] if names else ''
+
+
 def certificate_user(config: StoreConfig, certificate: Mapping[str, Any] | None) -> Caller:
     """The user that a verified certificate names. The name is empty if it names none."""
     if not certificate:
         return _NOBODY
-    names = [value for part in certificate.get('subject', ()) for kind, value in part if kind == 'commonName']
-    name = names[-1] if names else ''
+    name = common_name(certificate)
     if name and name in config.root_common_names:
         return Caller(ROOT)
     return Caller(name if config.certificate_users else '')

@@ -14,7 +14,10 @@ from typing import Any, Protocol, cast
 import structlog
 
 from kcore.env.openfiles import may_serve_client
+from kcore.ip import is_loopback
+from kcore.network.holders import Holder, Holders
 from kstore.errors import Corrupt, ProtocolError, ResultTooLarge, StoreError
+from kstore.member.access import common_name
 from kstore.member.tickets import Cancellations
 from kstore.member.watching import Pumps, Watches
 from kstore.mvcc.encoding import Scope
@@ -216,6 +219,16 @@ class Connection(asyncio.Protocol):
     def is_in_reserve(self) -> bool:
         """Whether the connection has a descriptor that is not for clients: see `kcore.env.openfiles`."""
         return self._transport is not None and not may_serve_client(self._transport)
+
+    def count_in(self, holders: Holders) -> tuple[Holder | None, str]:
+        """Count this new connection for the name in its certificate, or else for its machine, as `Holders.enter` does.
+
+        Without a certificate, the programs of this machine cannot be told apart, and have no shares.
+        """
+        assert self._transport is not None
+        host = (self._transport.get_extra_info('peername') or ('',))[0]
+        user = common_name(self.shown_certificate or {}) or ('' if is_loopback(host) else host)
+        return holders.enter(user, self._transport) if user and self._for_clients else (None, '')
 
     def keep_for_members(self, why: str) -> None:
         """Close this new connection unless a member greets on it soon. A client is told why."""

@@ -14,6 +14,7 @@ import structlog
 from kcore.env import Env
 from kcore.env.openfiles import client_descriptors
 from kcore.ip import is_loopback, split_address
+from kcore.network.holders import Holder, Holders
 from kcore.network.tls import ClientTls
 from kcore.pacing import run_in_slices
 from kcore.settings import is_address
@@ -104,7 +105,8 @@ class Member:
         self.outbox = Outbox()
         self.pumps = Pumps(self.hub)
         self.http_frontend: HttpFrontend | None = None
-        self.connections: dict[Connection, None] = {}  # ordered, so that a simulation replays exactly
+        self.connections: dict[Connection, Holder | None] = {}  # ordered, so that a simulation replays exactly
+        self._holders = Holders(CONNECTIONS_MAX, 'the store member')
         self._revoked_key = config.revoked_key.encode()
         self._serving = True
         self._client_descriptors = client_descriptors()
@@ -294,6 +296,7 @@ class Member:
         self.access.check_peers([connection])
 
     def opened(self, connection: Connection) -> None:
+        holder, shortage = connection.count_in(self._holders)
         if not self._serving or len(self.connections) >= CONNECTIONS_MAX + MEMBER_CONNECTIONS_MAX:
             connection.close()
         elif len(self.connections) >= CONNECTIONS_MAX:
@@ -301,7 +304,9 @@ class Member:
             connection.keep_for_members(f'the store member has reached its limit of {CONNECTIONS_MAX} connections')
         elif connection.is_in_reserve:
             connection.keep_for_members('the store member has reached its limit of open files: see `ulimit -Hn`')
-        self.connections[connection] = None
+        elif shortage:
+            connection.keep_for_members(shortage)
+        self.connections[connection] = holder
         self._close_revoked([connection])
 
     def _shed_clients(self) -> None:
@@ -314,7 +319,8 @@ class Member:
                     connection.abort()
 
     def closed(self, connection: Connection) -> None:
-        self.connections.pop(connection, None)
+        if holder := self.connections.pop(connection, None):
+            self._holders.leave(holder)
         self.backups.closed(connection)
 
     def peer_frame(self, peer: int, frame: list[Any]) -> None:

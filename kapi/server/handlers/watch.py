@@ -27,7 +27,7 @@ from kapi.server.gzipstream import GzipStream
 from kapi.server.handlers import catchup
 from kapi.server.handlers.get import namespace_of
 from kapi.server.handlers.kubectl import read_options
-from kapi.server.http2 import outlet_of, when_left
+from kapi.server.http2 import outlet_of, when_abandoned
 from kapi.server.lists import CHUNK_BYTES, Slices
 from kapi.server.negotiation import JSON, PROTOBUF
 from kapi.server.respond import in_form, takes_gzip, warning_headers
@@ -204,7 +204,7 @@ class _Stream:
         """
         transport = self.ctx.raw.transport
         self.watcher.on_cut = transport.abort if transport is not None else None
-        when_left(self.ctx.raw, self.watcher.cut)
+        when_abandoned(self.ctx.raw, self.watcher.cut)
         self._arm()
         ending = self.loop.call_at(self.end, self.watcher.wake)
         try:

@@ -23,8 +23,9 @@ REMOVED = orjson.dumps({'data': {'server.gone': '2026-01-01T00:00:00Z'}})
 class Socket(asyncio.Transport):
     """An accepted connection with a chosen descriptor and certificate. It keeps what is written to it."""
 
-    def __init__(self, protocol, greeting=b'', *, descriptor=3, certificate=None):
-        super().__init__({'socket': SimpleNamespace(fileno=lambda: descriptor), 'peercert': certificate})
+    def __init__(self, protocol, greeting=b'', *, descriptor=3, certificate=None, host='127.0.0.1'):
+        sock = SimpleNamespace(fileno=lambda: descriptor)
+        super().__init__({'socket': sock, 'peercert': certificate, 'peername': (host, 1)})
         self._protocol = protocol
         self.received = b''
         self.is_open = True
@@ -69,6 +70,32 @@ async def test_beyond_the_limit_of_connections_only_members_get_the_further_plac
     await asyncio.sleep(2 * IN_RESERVE_S)
     assert [socket.is_open for socket in sockets] == [True, True, True, False]
     assert sockets[-1].received == b''
+
+
+def named(name):
+    return {'certificate': {'subject': [[('commonName', name)]]}}
+
+
+@pytest.mark.parametrize(
+    ('leaker', 'other', 'kept'),
+    [(named('ann'), named('bob'), 6), ({'host': '192.0.2.1'}, {'host': '192.0.2.2'}, 6), ({}, {}, 8)],
+    ids=['by certificate', 'by machine', 'programs of this machine'],
+)
+@simulated()
+async def test_the_client_with_the_most_connections_is_refused_first(store, open_files, leaker, other, kept):
+    def connect(who, hello=CLIENT):
+        return Socket(store.member.connection(), hello, descriptor=RESERVE - 2, **who)
+
+    for _ in range(2):
+        leaked = [connect(leaker) for _ in range(8)]
+        others = [connect(other), connect(leaker, MEMBER)]
+        await asyncio.sleep(2 * IN_RESERVE_S)
+        assert [socket.is_open for socket in leaked] == [True] * kept + [False] * (8 - kept)
+        assert all(b'this user has its share of' in socket.received for socket in leaked[kept:])
+        assert [socket.is_open for socket in others] == [True, True]
+        for socket in leaked + others:
+            socket.close()
+        await asyncio.sleep(0)
 
 
 @pytest.mark.parametrize(
