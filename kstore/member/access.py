@@ -23,7 +23,7 @@ from kcore.tasks import start_detached
 from kstore.command import STAMPED, Caller, stamp
 from kstore.config import StoreConfig
 from kstore.errors import BadRequest, Denied
-from kstore.member.connection import Connection
+from kstore.member.connection import Connection, common_name
 from kstore.replication.peers import DIAL_TIMEOUT_S, PeerLink
 from kstore.state.auth import ROOT
 from kstore.state.fsm import StoreFsm
@@ -34,11 +34,6 @@ log = structlog.get_logger('kstore.access')
 REFUSAL_S = 1.0
 """How long a refused peer is kept waiting, so that it does not dial again at once."""
 _NOBODY = Caller('')
-
-
-def common_name(certificate: Mapping[str, Any]) -> str:
-    names = [value for part in certificate.get('subject', ()) for kind, value in part if kind == 'commonName']
-    return names[-1] if names else ''
 
 
 def certificate_user(config: StoreConfig, certificate: Mapping[str, Any] | None) -> Caller:

@@ -17,7 +17,6 @@ from kcore.env.openfiles import may_serve_client
 from kcore.ip import is_loopback
 from kcore.network.holders import Holder, Holders
 from kstore.errors import Corrupt, ProtocolError, ResultTooLarge, StoreError
-from kstore.member.access import common_name
 from kstore.member.tickets import Cancellations
 from kstore.member.watching import Pumps, Watches
 from kstore.mvcc.encoding import Scope
@@ -152,6 +151,11 @@ def _is_from_member(first: bytes) -> bool:
         return bool(payloads) and Hello.decode(payloads[0]).member != 0
     except ProtocolError:
         return False
+
+
+def common_name(certificate: Mapping[str, Any]) -> str:
+    names = [value for part in certificate.get('subject', ()) for kind, value in part if kind == 'commonName']
+    return names[-1] if names else ''
 
 
 def _unavailable(why: str) -> bytes:
