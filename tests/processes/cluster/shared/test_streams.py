@@ -108,6 +108,14 @@ def test_exec_passes_input_output_and_the_exit_code(kubectl: Kubectl) -> None:
 
 
 def test_a_terminal_follows_the_size_of_the_window(kubectl: Kubectl) -> None:
+    check_resizing(kubectl)
+
+
+def test_so_does_the_terminal_of_kctl(cluster: LocalCluster, pod: str) -> None:
+    check_resizing(Kubectl(str(Path(sys.executable).with_name('kctl')), cluster))
+
+
+def check_resizing(kubectl: Kubectl) -> None:
     near, far = pty.openpty()
 
     def resize(rows: int, columns: int) -> None:
