@@ -167,7 +167,7 @@ class Getting:
         else:
             params |= {'labelSelector': what.labels, 'fieldSelector': what.fields}
         path = what.known.resource.path(what.namespace)
-        for line in self.session.http.lines(path, params, **self.how):
+        for line in self.session.http.lines(path, params, silence_s=None, **self.how):
             event = json.loads(line)
             kind = event['type']
             obj = event['object']

@@ -6,7 +6,7 @@ import signal
 import sys
 import termios
 import tty
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import NoReturn
 
 UNKNOWN_COLUMNS = 80
@@ -21,7 +21,7 @@ class Terminal:
         os.set_blocking(self._notes, False)
         self.note_resize()
 
-    def note_resize(self, *_: object) -> None:
+    def note_resize(self, _number: int = 0, _frame: object = None) -> None:
         with contextlib.suppress(BlockingIOError):  # it is readable already
             os.write(self._notes, b'.')
 
@@ -41,8 +41,8 @@ def raw_terminal() -> Iterator[Terminal]:
     """Put the terminal into raw mode during the block, so that every key goes to the other side as it is."""
     with contextlib.ExitStack() as undo:
         terminal = undo.enter_context(contextlib.closing(Terminal()))
-        handlers = {signal.SIGWINCH: terminal.note_resize, signal.SIGTERM: _exit, signal.SIGQUIT: _exit}
-        for number, handler in handlers.items():
+        for number in (signal.SIGWINCH, signal.SIGTERM, signal.SIGQUIT):
+            handler: Callable[[int, object], None] = terminal.note_resize if number == signal.SIGWINCH else _exit
             undo.callback(signal.signal, number, signal.signal(number, handler))
         undo.callback(termios.tcsetattr, sys.stdin, termios.TCSADRAIN, termios.tcgetattr(sys.stdin))
         tty.setraw(sys.stdin, termios.TCSANOW)  # the default would discard what was typed ahead

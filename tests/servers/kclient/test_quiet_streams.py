@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import ssl
+from dataclasses import replace
 from types import SimpleNamespace
 
 import aiohttp
@@ -81,6 +82,8 @@ class Quiet:
             return web.Response(body=LARGE, headers={'X-Long': 'x' * 40_000})
         if request.path == '/refused':
             return web.Response(status=403, text='not for you')
+        if request.path == '/unknown':
+            return web.Response(status=401, text='who are you')
         response = Streamed()
         if request.path != '/late':
             await response.prepare(request)
@@ -173,6 +176,38 @@ async def test_both_protocols_deliver_large_answers_and_refusals(quiet, protocol
     assert [(one.method, isinstance(one, StreamRequest)) for one in quiet.requests] == [
         (method, protocol == 'h2') for method in ('POST', 'GET')
     ]
+
+
+async def test_a_stream_through_an_https_proxy_that_knows_http2_is_pinged(quiet):
+    async def tunnel(reader, writer):
+        chosen.append(writer.get_extra_info('ssl_object').selected_alpn_protocol())
+        await reader.readuntil(b'\r\n\r\n')
+        writer.write(b'HTTP/1.1 200 OK\r\n\r\n')
+        await quiet.way.serve(reader, writer)
+
+    chosen = []
+    async with await asyncio.start_server(tunnel, '127.0.0.1', 0, ssl=quiet.tls) as proxy:
+        url = f'https://127.0.0.1:{proxy.sockets[0].getsockname()[1]}'
+        reading = in_thread(b''.join, Http(replace(quiet.client.config, proxy=url), ()).stream('/log'))
+        await quiet.way.until_pinged()
+        quiet.goes_on.set()
+        assert await reading == b'firstlast'
+    assert chosen == [None]
+
+
+async def test_a_stream_is_asked_for_again_with_renewed_credentials_after_a_401(quiet):
+    quiet.client.renew = lambda was_refused=False: was_refused
+    with pytest.raises(ApiError, match='who are you'):
+        await in_thread(list, quiet.client.stream('/unknown'))
+    assert len(quiet.requests) == 2
+
+
+async def test_a_stream_ends_at_the_time_limit_of_its_client(quiet, monkeypatch):
+    times = iter([0, 0, 61, 61])
+    monkeypatch.setattr('kclient.blocking.http.RealClock', lambda: SimpleNamespace(monotonic=times.__next__))
+    quiet.client.timeout_s = 60
+    with pytest.raises(Unreachable, match='timed out'):
+        await in_thread(list, quiet.client.stream('/log'))
 
 
 async def test_a_silent_exec_is_pinged_until_its_server_is_lost(quiet):

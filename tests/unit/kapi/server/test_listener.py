@@ -68,6 +68,11 @@ async def test_one_connection_too_many_is_closed_at_once():
             writer.close()
 
 
+async def test_a_connection_that_has_ended_counts_for_no_user():
+    connection = Listener(None)()
+    assert (connection.count_for('ann'), connection.holder) == ('', None)
+
+
 HEAD = b'GET / HTTP/1.1\r\nHost: x\r\n'
 
 

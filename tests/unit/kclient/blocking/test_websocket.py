@@ -68,6 +68,13 @@ def test_nothing_arrives_or_is_sent_after_the_servers_closing_frame(ends):
     assert server.recv(100) == b''
 
 
+def test_a_ping_of_the_server_is_answered(ends):
+    client, server = ends
+    server.sendall(b'\x89\0')
+    assert [*client.arrived()] == []
+    assert server.recv(100)[:2] == b'\x8a\x80'
+
+
 def test_endless_output_is_read_in_turns_without_a_wait_between_them(ends, monkeypatch):
     client, server = ends
     monkeypatch.setattr('kclient.blocking.wire.TURN_BYTES', 3)

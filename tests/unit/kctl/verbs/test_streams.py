@@ -116,6 +116,12 @@ def test_standard_input_is_sent_when_both_ends_are_ready(connection, state, sent
     assert connection.sent == sent
 
 
+def test_a_function_can_stand_in_for_standard_input(connection):
+    connection.messages = [b'', b'', SUCCESS]
+    assert run(stdin=True, read=[b'', b'piece'].pop) == 0
+    assert connection.sent == [b'\0piece', b'\xff\0']
+
+
 @pytest.fixture
 def terminal(monkeypatch):
     outer, inner = os.openpty()
