@@ -58,7 +58,7 @@ async def _serve(plan: RoutingPlan, ours: list[Obj]) -> None:
         frontend.serve(Port(443), secure),
     )
     if frontend.entries:  # else the sites lack their source ranges
-        localhost.serve(plan, plain, secure)
+        localhost.serve(plan, plain, secure, frontend.port)
     entries = [] if all(problems[1:]) else _status_entries(frontend.entries)
     for ingress in ours:
         for problem in filter(None, problems):

@@ -160,10 +160,12 @@ def redirect(status: int, scheme: str, port: int, host: str = '', target: NewTar
         origin = request.origin
         protocol = scheme or origin.scheme
         number = port or origin.port
-        number = number if host else origin.served(number)
+        number = number if host and not origin.domain else origin.served(number)
+        is_second_name = name and request.host.endswith(origin.domain) and not name.endswith(origin.domain)
+        domain = origin.domain if is_second_name else b''
         start = f'{protocol}://'.encode()
         suffix = b'' if number == USUAL_PORTS[protocol] else b':%d' % number
-        location = start + (name or request.host) + suffix + (target(request) if target else request.target)
+        location = start + (name or request.host) + domain + suffix + (target(request) if target else request.target)
         return answer(status, headers=[(b'location', location)])
 
     return respond

@@ -24,12 +24,14 @@ _CRLF = b'\r\n'.join
 
 
 class GatewayOrigin(NamedTuple):
-    """The port of a Gateway, which supplies the defaults of redirects."""
+    """The port of a Gateway or of localhost, which supplies the defaults of redirects."""
 
     scheme: str = 'http'
     port: int = 80
     served: Callable[[int], int] = int
     """Maps a port of the Gateway to the number at which it is served."""
+    domain: bytes = b''
+    """The end of the second name that each host has at this port; empty if they have none."""
 
 
 NO_ORIGIN = GatewayOrigin()

@@ -2,7 +2,11 @@
 
 from types import SimpleNamespace
 
+import pytest
+
 from kingress.plan import localhost
+from kingress.routing import filters
+from kingress.routing.messages import Request
 from kingress.routing.table import PortSite
 
 
@@ -21,7 +25,7 @@ def served(port):
     secure.streams = {b'db.test': 'stream'}
     secure.verifiers = {b'shop.test': 'verifier'}
     plan = SimpleNamespace(localhost_port=port, sites={'TCP': {}})
-    localhost.serve(plan, plain, secure)
+    localhost.serve(plan, plain, secure, lambda port: port + 20_000)
     return plan.sites['TCP'], plain
 
 
@@ -44,3 +48,31 @@ def test_the_second_name_has_the_tls_settings_of_the_first():
     assert secure.certificates == {b'': 'fallback', b'shop.test': 'certificate', b'shop.test.localhost': 'certificate'}
     assert secure.verifier(b'shop.test.localhost') == 'verifier'
     assert secure.streams[b'db.test.localhost'] == 'stream'
+
+
+@pytest.mark.parametrize(
+    ('asked', 'redirect', 'on_localhost', 'elsewhere'),
+    [
+        (
+            'shop.test.localhost',
+            ('https', 20443),
+            'https://shop.test.localhost:8001/',
+            'https://shop.test.localhost:20443/',
+        ),
+        (
+            'www.shop.test.localhost',
+            ('http', 20080, 'shop.test'),
+            'http://shop.test.localhost:8000/',
+            'http://shop.test:20080/',
+        ),
+        ('www.shop.test', ('https', 20443, 'shop.test'), 'https://shop.test:8001/', 'https://shop.test:20443/'),
+        ('www.a.localhost', ('http', 20080, 'a.localhost'), 'http://a.localhost:8000/', 'http://a.localhost:20080/'),
+    ],
+)
+def test_a_redirect_from_localhost_stays_there(asked, redirect, on_localhost, elsewhere):
+    sites, own = served(8000)
+    for site, location in ((sites['127.0.0.1', 8000], on_localhost), (own, elsewhere)):
+        request = Request()
+        request.authority = f'{asked}:8000'.encode()
+        request.origin = site.origin
+        assert filters.redirect(308, *redirect)(request).header(b'location') == location.encode()
