@@ -19,6 +19,9 @@ class Shares[T]:
     def __contains__(self, item: T) -> bool:
         return item in self._owners
 
+    def owner(self, item: T) -> str:
+        return self._owners[item]
+
     def count(self, owner: str) -> int:
         return len(self._held.get(owner, ()))
 
@@ -35,6 +38,10 @@ class Shares[T]:
             if not self._held[owner]:
                 del self._held[owner]
 
+    def newest_of_largest(self) -> T:
+        """Raises ValueError if the set is empty."""
+        return next(reversed(max(self._held.values(), key=len)))
+
     def giving_way(self, owner: str) -> T | None:
         """The item to evict for `owner`: the largest holder's newest, unless `owner` would then hold more than it."""
         most = max(self._held.values(), key=len, default={})
@@ -50,3 +57,55 @@ class Shares[T]:
     def longest_idle(self, owner: str) -> T:
         """The item to evict for `owner`: the largest holder's oldest, and its own in a tie. There must be an item."""
         return next(iter(max(self._held.get(owner, {}), *self._held.values(), key=len)))
+
+
+class SharesByDestination[T]:
+    """A set whose items have a client and a destination. Clients share it, and destinations share a client's part.
+
+    A client gains nothing by dialling many destinations. Of the programs that have one address, as those of the machine
+    do, none can keep the others from another destination.
+    """
+
+    def __init__(self) -> None:
+        self._all = Shares[T]()
+        self._of_client: dict[str, Shares[T]] = {}
+
+    def __len__(self) -> int:
+        return len(self._all)
+
+    def __iter__(self) -> Iterator[T]:
+        return iter(self._all)
+
+    def add(self, item: T, client: str, destination: str) -> None:
+        self._all.add(item, client)
+        self._of_client.setdefault(client, Shares()).add(item, destination)
+
+    def discard(self, item: T) -> None:
+        if item in self._all:
+            client = self._all.owner(item)
+            self._all.discard(item)
+            self._of_client[client].discard(item)
+            if not self._of_client[client]:
+                del self._of_client[client]
+
+    def holder(self, item: T) -> tuple[str, str]:
+        """The client and the destination of an item."""
+        client = self._all.owner(item)
+        return client, self._of_client[client].owner(item)
+
+    def giving_way(self, client: str, destination: str) -> T | None:
+        """The item to evict: the newest to the largest destination of a larger client, or else of this client."""
+        of_larger = self._all.giving_way(client)
+        if of_larger is not None:
+            return self._of_client[self._all.owner(of_larger)].newest_of_largest()
+        return self._of_client[client].giving_way(destination) if client in self._of_client else None
+
+    def touch(self, item: T) -> None:
+        """Make an item the newest to its destination, because it is in use."""
+        if item in self._all:
+            self._of_client[self._all.owner(item)].touch(item)
+
+    def longest_idle(self, client: str, destination: str) -> T:
+        """The item to evict: the largest client's oldest to its largest destination. There must be an item."""
+        largest = self._all.owner(self._all.longest_idle(client))
+        return self._of_client[largest].longest_idle(destination)

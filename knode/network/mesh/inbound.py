@@ -151,7 +151,7 @@ class Inbound(Link):
         if (
             request is None
             or not self._listener.serves(request)
-            or not (request.udp or work.has_capacity(request.client))
+            or not (request.udp or work.has_capacity(request.client, request.server[0]))
         ):
             work.refused += 1
             self.send(Kind.RESET, number)
@@ -168,7 +168,7 @@ class Inbound(Link):
             stream.close()
             return
         self.send(Kind.OPENED, number)
-        Relay(stream, pod_end, client, self._work)
+        Relay(stream, pod_end, client, backend.ip, self._work)
 
 
 class _InboundFlow:
@@ -179,7 +179,7 @@ class _InboundFlow:
         work.flows += 1
         self._counted = True
         self._channel = Channel(link, number, self._received, lambda: self.drop(self._flow))
-        self._flow = Flow(self, (request.client, 0), [Backend(*request.server)], work)
+        self._flow = Flow(self, (request.client, 0), [Backend(*request.server)], work, request.server[0])
 
     def _received(self, data: memoryview) -> None:
         self._flow.send(data)

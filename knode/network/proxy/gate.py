@@ -74,8 +74,8 @@ class Gate:
         self._egress = egress
         self._held = Shares[tuple[Address, Address]]()
         """The client and server of each held SYN packet."""
-        self._answered: dict[tuple[Address, Address], tuple[End, asyncio.TimerHandle]] = {}
-        """Connections to servers whose clients are about to be accepted, and when they are given up."""
+        self._answered: dict[tuple[Address, Address], tuple[End, str, asyncio.TimerHandle]] = {}
+        """Connections to servers whose clients are about to be accepted, each with its destination and deadline."""
         self._acceptor = Acceptor(outlet.listener, work, self._take)
         self._datagrams = Datagrams(outlet.datagrams, between, partial(self._route, 'UDP'), work)
         self._watcher = watch_readable(outlet.queue.fileno(), self._on_queued)
@@ -122,26 +122,26 @@ class Gate:
             self._outlet.queue.drop(packet)
             return
         order = route.order(client, work) if route else []
-        if route is None or not order or not work.has_capacity(client):
+        if route is None or not order or not work.has_capacity(client, route.target.destination):
             work.refused += 1
             self._outlet.refuse(packet)
             return
         work.connections += 1
         self._held.add((packet.client, packet.server), client)
-        Dial(route.source(client), order, work, partial(self._open, packet), CONNECT_S)
+        Dial(route.source(client), order, work, partial(self._open, packet, route.target.destination), CONNECT_S)
 
-    def _open(self, packet: Packet, server_end: End | None, _backend: Backend) -> None:
+    def _open(self, packet: Packet, destination: str, server_end: End | None, _backend: Backend) -> None:
         ends = packet.client, packet.server
         self._held.discard(ends)
         if server_end is None:
             self._work.connections -= 1
             self._outlet.refuse(packet)
             return
-        self._answered[ends] = server_end, self._work.loop.call_later(ACCEPTED_S, self._forget, ends)
+        self._answered[ends] = server_end, destination, self._work.loop.call_later(ACCEPTED_S, self._forget, ends)
         self._outlet.queue.accept(packet)
 
     def _forget(self, ends: tuple[Address, Address]) -> None:
-        server_end, timer = self._answered.pop(ends)
+        server_end, _, timer = self._answered.pop(ends)
         timer.cancel()
         server_end.abort()
         self._work.connections -= 1
@@ -150,9 +150,9 @@ class Gate:
         server: Address = sock.getsockname()[:2]
         answered = self._answered.pop((client, server), None)
         if answered:
-            server_end, timer = answered
+            server_end, destination, timer = answered
             timer.cancel()
-            Relay(SocketEnd(sock, self._work), server_end, client[0], self._work)
+            Relay(SocketEnd(sock, self._work), server_end, client[0], destination, self._work)
             return
         route = self._route('TCP', server)
         if route:  # its first packet passed without being queued

@@ -74,6 +74,11 @@ class Target:
     """Whether a backend sees each client as its node (externalTrafficPolicy Cluster)."""
 
     @property
+    def destination(self) -> str:
+        """By what a client's connections are counted at a limit: the Service, or else the address that it dials."""
+        return self.service or self.backends[0].ip
+
+    @property
     def depends_on_client(self) -> bool:
         """Whether the client's address has a part in the choice of a backend."""
         return bool(self.affinity_s or self.near or self.sources)

@@ -31,12 +31,12 @@ class Relay:
 
     __slots__ = ('_ends', '_open', '_work')
 
-    def __init__(self, first: End, second: End, client: str, work: Work) -> None:
+    def __init__(self, first: End, second: End, client: str, destination: str, work: Work) -> None:
         """The caller has already counted the connection in `work.connections`."""
         self._work = work
         self._ends = first, second
         self._open = 2
-        work.relays.add(self, client)
+        work.relays.add(self, client, destination)
         first.join(second, self._on_closed)
         second.join(first, self._on_closed)
         first.start()

@@ -83,19 +83,22 @@ class TcpPort:
 def join(sock: socket.socket, client: str, route: Route, work: Work) -> None:
     """Connect an accepted client to a backend. If that does not answer, the client is reset."""
     order = route.order(client, work)
-    if not order or not work.has_capacity(client):
+    destination = route.target.destination
+    if not (order and work.may_dial(client, destination) and work.has_capacity(client, destination)):
         work.refused += 1
         abort(sock)
         return
     work.connections += 1
+    work.dialling.add(sock, destination)
 
     def answered(end: End | None, backend: Backend) -> None:
+        work.dialling.discard(sock)
         if end is None:
             work.connections -= 1
             work.refused += 1
             work.reset_client(sock, route.target, backend)
             return
-        Relay(SocketEnd(sock, work), end, client, work)
+        Relay(SocketEnd(sock, work), end, client, destination, work)
 
     def unable() -> None:
         work.connections -= 1

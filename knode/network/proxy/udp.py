@@ -107,7 +107,8 @@ class UdpPort:
         route = self._route
         work = self._work
         order = route.order(work.shown(client[0]), work)
-        flow = Flow(self, (route.source(client[0]), client[1]), order, work) if order else None
+        source = route.source(client[0]), client[1]
+        flow = Flow(self, source, order, work, route.target.destination) if order else None
         if flow is None or flow.closed:
             return None
         if not self._flows:
@@ -149,7 +150,7 @@ class Flow:
         'seen',
     )
 
-    def __init__(self, port: Origin, client: Address, order: list[Backend], work: Work) -> None:
+    def __init__(self, port: Origin, client: Address, order: list[Backend], work: Work, destination: str) -> None:
         """The flow is `closed` at once if there are no descriptors, or no backend can be reached."""
         self._port = port
         self.client = client
@@ -160,9 +161,7 @@ class Flow:
         self._watcher: ReadinessWatcher | None = None
         self._sock: socket.socket | RemoteChannel | None = None
         self.closed = False
-        if len(work.flowing) >= work.flows_max:
-            work.flowing.longest_idle(client[0]).abort()
-        work.flowing.add(self, client[0])
+        work.add_flow(self, client[0], destination)
         self._next()
 
     def _next(self) -> None:

@@ -11,7 +11,7 @@ from kcore.contracts.private import on_machine
 from kcore.env import Env
 from kcore.env.openfiles import raise_open_files
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX
-from kcore.shares import Shares
+from kcore.shares import Shares, SharesByDestination
 from knode.network.netns.aliases import Masqueraded
 from knode.network.netns.networks import NO_CLIENT, PodNetworks
 from knode.network.proxy.listeners import Listeners
@@ -22,9 +22,11 @@ from knode.network.traced import TracedNetwork, real_endpoint
 from knode.node.linux.loopback import POD_OCTET, UNKNOWN_CLIENT, owner_of
 
 CONNECTIONS_MAX = 4_000
-"""Connections through one agent, of two descriptors each. Clients share them fairly."""
+"""Connections through one agent, of two descriptors each. Clients and their destinations share them fairly."""
+DIALLING_MIN = 16
+"""Clients that may wait for one destination, however many wait for others."""
 FLOWS_MAX = 2_000
-"""Flows of datagrams through one agent, a descriptor each. Clients share them fairly."""
+"""Flows of datagrams through one agent, a descriptor each. Clients and their destinations share them."""
 PORTS_MAX = 8_000
 """Frontends that one agent listens at, a descriptor each. Namespaces share them fairly."""
 CHUNK_BYTES = 256 * 1024
@@ -65,6 +67,8 @@ class Work:
         """Whether a Service has this cluster IP, if it lies outside 127.0.0.0/8."""
         self.reset_client: Callable[[socket.socket, Target, Backend], None] = lambda sock, target, backend: abort(sock)
         """Resets an accepted client for which no backend has answered. It gets the last backend that was tried."""
+        self.on_limit: Callable[[str, str, str], None] = lambda limit, client, destination: None
+        """Reports a limit that is reached, with the client and the destination that have lost by it."""
         self.address = ''
         """The node's address, unless it is a loopback address."""
         self.listeners = listeners or Listeners()
@@ -73,10 +77,12 @@ class Work:
         self.imported: Remote = Nowhere()
         """Leads to the pods of other clusters."""
         self.scratch = memoryview(bytearray(CHUNK_BYTES))
-        self.relays = Shares[RelayedFlow]()
-        """The established TCP connections, by client."""
-        self.flowing = Shares[RelayedFlow]()
-        """The open UDP flows, by client."""
+        self.relays = SharesByDestination[RelayedFlow]()
+        """The established TCP connections."""
+        self.flowing = SharesByDestination[RelayedFlow]()
+        """The open UDP flows."""
+        self.dialling = Shares[socket.socket]()
+        """The accepted clients that wait for a backend, by destination."""
         self.connections = 0
         """The number of open connections, including those that are still dialling a backend."""
         self.flows = 0
@@ -92,17 +98,35 @@ class Work:
     def has_private_addresses(self) -> bool:
         return self.node is not None or (self.traced is not None and self.traced.node is not None)
 
-    def has_capacity(self, client: str, *, udp: bool = False) -> bool:
-        """Whether this client may open a connection or flow.
+    def has_capacity(self, client: str, destination: str) -> bool:
+        """Whether this client may open a TCP connection to a `Target.destination`.
 
-        At the limit, the client with the most loses its newest.
+        At the limit, the client with the most loses its newest to the destination with the most.
         """
-        if self.flows < self.flows_max if udp else self.connections < self.connections_max:
+        if self.connections < self.connections_max:
             return True
-        evicted = (self.flowing if udp else self.relays).giving_way(client)
+        evicted = self.relays.giving_way(client, destination)
+        loser = (client, destination) if evicted is None else self.relays.holder(evicted)
+        self.on_limit(f'{self.connections_max} TCP connections', *loser)
         if evicted is not None:
             evicted.abort()
         return evicted is not None
+
+    def add_flow(self, flow: RelayedFlow, client: str, destination: str) -> None:
+        """Count a new UDP flow. At the limit it replaces the longest-idle one of the client that has the most."""
+        if len(self.flowing) >= self.flows_max:
+            evicted = self.flowing.longest_idle(client, destination)
+            self.on_limit(f'{self.flows_max} UDP flows', *self.flowing.holder(evicted))
+            evicted.abort()
+        self.flowing.add(flow, client, destination)
+
+    def may_dial(self, client: str, destination: str) -> bool:
+        """Whether one more accepted client may wait for this destination. Those that wait cannot give way to others."""
+        most = self.connections_max * 3 // 4
+        if self.dialling.count(destination) < DIALLING_MIN or len(self.dialling) < most:
+            return True
+        self.on_limit(f'{most} TCP connections that wait for a backend', client, destination)
+        return False
 
     def toward(self, kind: socket.SocketKind, client: str, server: Address, then: Then) -> None:
         """Call `then` with a socket to be connected to the server, at once or soon; with None if there is none.

@@ -158,7 +158,7 @@ async def test_datagrams_pass_over_a_backend_whose_port_another_program_has(work
     second = stack.enter_context(socket.socket(type=socket.SOCK_DGRAM | socket.SOCK_NONBLOCK))
     second.bind((POD, 0))
     backends = [Backend(SERVICE, taken), Backend(*second.getsockname())]
-    flow = Flow(SimpleNamespace(), (CLIENT, 1), [*backends], work_of('plain'))
+    flow = Flow(SimpleNamespace(), (CLIENT, 1), [*backends], work_of('plain'), 'd/s')
     stack.callback(flow.close)
     assert flow.backend == backends[1]
     flow.send(memoryview(b'hello'))

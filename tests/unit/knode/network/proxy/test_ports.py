@@ -414,6 +414,57 @@ async def test_the_first_of_the_agents_that_share_a_port_gets_all_udp_flows_unti
     other.close()
 
 
+def two_services(proxy) -> list[tuple[str, str, str]]:
+    """Serve `d/s` at VIP and `d/other` at OTHER. Returns the list of the reported limits."""
+    proxy.set(to(10, frontends=(TCP, UDP)))
+    target = Target('d/other', 'd/other:x', (backend(11),))
+    proxy.ports.set('d/other', Plan({Frontend(protocol, OTHER, PORT): target for protocol in ('TCP', 'UDP')}, {}))
+    reported = []
+    proxy.work.on_limit = lambda *said: reported.append(said)
+    return reported
+
+
+async def test_a_service_that_has_all_connections_or_flows_of_a_client_yields_to_another(proxy, serve):
+    await serve(10)
+    await serve(11)
+    proxy.work.connections_max = proxy.work.flows_max = 3
+    reported = two_services(proxy)
+    client = f'{NET}.77'
+    with contextlib.ExitStack() as stack:
+        for _ in range(3):
+            reader, writer = await asyncio.open_connection(VIP, PORT, local_addr=(client, 0))
+            stack.callback(writer.close)
+            await reader.readline()
+            await ask(stack.enter_context(datagrams(client)), b'a')
+        with pytest.raises(ConnectionResetError):
+            await who(source=client)
+        assert await who(OTHER, source=client) == '11'
+        with pytest.raises(ConnectionResetError):
+            await reader.read()
+        modest = stack.enter_context(datagrams(client))
+        modest.connect((OTHER, PORT))
+        assert (await ask(modest, b'a'))[0] == '11'
+    assert reported == [(limit, client, 'd/s') for limit in ('3 TCP connections', '3 TCP connections', '3 UDP flows')]
+
+
+async def test_clients_that_wait_for_a_silent_backend_leave_room_for_another_service(proxy, serve, monkeypatch):
+    await serve(11)
+    monkeypatch.setattr('knode.network.proxy.work.DIALLING_MIN', 1)
+    proxy.work.connections_max = 4
+    reported = two_services(proxy)
+    waiting = []
+    silent = SimpleNamespace(connect=lambda client, server, wait_s, then: waiting.append(then))
+    proxy.work.carrier_to = {backend(10).ip: silent}.get
+    with contextlib.ExitStack() as stack:
+        for _ in range(4):
+            stack.enter_context(socket.create_connection((VIP, PORT), source_address=(f'{NET}.77', 0)))
+        await until(lambda: len(waiting) + proxy.work.refused == 4)
+        stack.callback(lambda: [then(None) for then in waiting])
+        assert await who(OTHER) == '11'
+    assert reported == [('3 TCP connections that wait for a backend', f'{NET}.77', 'd/s')]
+    assert not proxy.work.dialling
+
+
 async def test_a_client_that_holds_all_connections_or_flows_yields_to_another(proxy, serve):
     await serve(10)
     proxy.work.connections_max = proxy.work.flows_max = 3
