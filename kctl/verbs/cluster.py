@@ -184,7 +184,7 @@ def _start(
 
         try:
             asyncio.run(run_example(example, layout, env, progress))
-            url = _url_of(example, layout) if not engine and IS_LINUX and layout.settings.nodes else ''
+            url = _url_of(example, layout) if (engine or IS_LINUX) and layout.settings.nodes else ''
         except ClusterError as e:
             progress.say(f'! {e} The cluster runs all the same.')
             example = None

@@ -1,11 +1,12 @@
 """`kctl url`: a URL at which this machine and its browser reach a Service or an Ingress.
 
-An Ingress is served on two ports of localhost. A Service gets a load balancer beside it, which all agents serve.
+An Ingress is served on two ports of localhost. Each port of a Service gets a port of 127.0.0.1, which all agents of the
+machine serve. No object of the cluster changes for that; see `kubeling.cluster.directory.urls`.
 """
 
-import hashlib
+import re
 from collections.abc import Iterator
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
 
 import click
@@ -15,24 +16,43 @@ from kclient.blocking.http import ANSWER_S
 from kclient.errors import ApiError
 from kcore import ports
 from kcore.contracts import catchup
-from kcore.contracts.balancer import CONDITION, entries_of, served_port
-from kcore.contracts.ingress import INGRESSES, LOCALHOST_DOMAIN
+from kcore.contracts.balancer import entries_of
+from kcore.contracts.ingress import INGRESSES, LOCALHOST_DOMAIN, is_managed
+from kcore.contracts.urls import URL_ADDRESS, tcp_ports
 from kcore.env import Env
-from kcore.meta.gvk import SERVICES
-from kcore.meta.objects import Obj, controller_of, get_condition, get_path, name_of, spec_of, uid_of
+from kcore.meta.gvk import ENDPOINTSLICES, SERVICES
+from kcore.meta.objects import Obj, get_path, spec_of
 from kctl.verbs.lib.forwarding import has_container
-from kctl.verbs.lib.session import GlobalFlags, Session, Verb, say, with_session
+from kctl.verbs.lib.session import GlobalFlags, Session, Verb, say, warn, with_session
 from kctl.verbs.lib.targets import Target, named
 from kctl.verbs.lib.watching import states
 from kubeling.cluster.directory.supervisors import data_of
+from kubeling.cluster.directory.urls import assign, await_agents
+from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.systems import IS_LINUX
 
 WAIT_S = 30.0
-FIRST_PORTS = range(18_080, 19_000, 100)
-"""Where the ports of a Service's load balancer begin: at the first of these that no other program has."""
-NAME_MAX = 63
 ELSEWHERE = '`kctl port-forward` reaches it from here'
+SCHEMES = {
+    **dict.fromkeys(('https', 'wss', 'websecure'), 'https'),
+    **dict.fromkeys(('http', 'ws', 'h2c', 'http2', 'grpc'), 'http'),
+    **dict.fromkeys(('postgresql', 'postgres'), 'postgresql'),
+    **dict.fromkeys(('mongodb', 'mongo'), 'mongodb'),
+    **{name: name for name in ('redis', 'mysql', 'amqp', 'mqtt', 'nats', 'kafka', 'dns', 'smtp', 'ssh', 'ldap')},
+}
+"""The scheme of a port by its `appProtocol`, or by its name, which may also be `tcp-redis` or `https-admin`."""
+USUAL_SCHEMES = {
+    **dict.fromkeys((443, 6443, 8443, 9443), 'https'),
+    1883: 'mqtt',
+    3306: 'mysql',
+    4222: 'nats',
+    5432: 'postgresql',
+    5672: 'amqp',
+    6379: 'redis',
+    27017: 'mongodb',
+}
+"""The scheme of a port that names no protocol, by its number."""
 
 
 @click.command('url', cls=Verb)
@@ -41,8 +61,8 @@ ELSEWHERE = '`kctl port-forward` reaches it from here'
 def command(session: Session, target: str) -> None:
     """Print the URLs of a Service or an Ingress for this machine: `url web`, `url ingress/shop`.
 
-    A Service has one for each TCP port, and an Ingress one for each host. Unless the Service is a load balancer, this
-    creates the Service NAME-url for it, which is deleted with it.
+    A Service has one for each TCP port, and an Ingress one for each host. A Service's URL follows its changes, and
+    stays the same when it is installed again or the cluster restarts.
     """
     say('\n'.join(urls(session, target)))
 
@@ -60,103 +80,74 @@ def urls(session: Session, text: str) -> list[str]:
         raise CommandError(f'{target.label} is neither a Service nor an Ingress; `kctl expose` creates a Service')
     obj = session.http.get(target.path)
     layout = _local_cluster(session)
-    found = _of_service(session, target, obj) if obj['kind'] == SERVICES.kind else _of_ingress(session, target, layout)
-    session.http.wait_for(catchup.CAUGHT_UP_PATH, {'timeout': f'{WAIT_S:f}s'}, within_s=WAIT_S + ANSWER_S)
+    if obj['kind'] == SERVICES.kind:
+        return _of_service(session, target, obj, layout)
+    found = _of_ingress(session, target, layout)
+    _catch_up(session, layout)
     return found
+
+
+def _catch_up(session: Session, layout: Layout) -> None:
+    if not layout.settings.is_upstream:  # its API server does not know the question
+        session.http.wait_for(catchup.CAUGHT_UP_PATH, {'timeout': f'{WAIT_S:f}s'}, within_s=WAIT_S + ANSWER_S)
 
 
 def _local_cluster(session: Session) -> Layout:
     env = Env.real()
     data = data_of(session.flags.files(), session.flags.context, env)
-    layout = data and IS_LINUX and not has_container(data) and Layout.load(data, env)
+    layout = data and (IS_LINUX or has_container(data)) and Layout.load(data, env)
     if not (layout and layout.settings.nodes):
         raise CommandError(f'the cluster has no node with real pods on this machine; {ELSEWHERE}')
     return layout
 
 
-def _of_service(session: Session, target: Target, service: Obj) -> list[str]:
-    own = [port for port in spec_of(service).get('ports') or () if port['protocol'] == 'TCP']
+def _of_service(session: Session, target: Target, service: Obj, layout: Layout) -> list[str]:
+    if spec_of(service).get('type') == 'ExternalName':
+        raise CommandError(f'{target.label} is only another name for {spec_of(service)["externalName"]}')
+    own = tcp_ports(service)
     if not own:
         raise CommandError(f'{target.label} has no TCP port')
-    numbers = [port['port'] for port in own]
-    entries = []
-    if spec_of(service).get('type') == 'LoadBalancer' and 'loadBalancerClass' not in spec_of(service):
-        entries = entries_of(_assigned(session, target))
-    if not entries:
-        entries, numbers = _load_balancer_for(session, target, service, own)
-    address = entries[0].get('ip') or entries[0]['hostname']
-    return [f'{_scheme(port)}://{address}:{served_port(entries[0], n)}' for port, n in zip(own, numbers, strict=True)]
+    env = Env.real()
+    try:
+        numbers = assign(layout, service, env)
+        _catch_up(session, layout)
+        await_agents(layout, numbers, env)
+    except (ClusterError, OSError) as e:
+        raise CommandError(f'{target.label} gets no URL: {str(e).removesuffix(".")}') from e
+    if not is_managed(service):  # the ingress serves its own Services without endpoints
+        _warn_of_missing_pods(session, target, service)
+    return [f'{_scheme(port)}://{URL_ADDRESS}:{number}' for port, number in zip(own, numbers, strict=True)]
 
 
 def _scheme(port: Obj) -> str:
-    return 'https' if 'https' in (port.get('name'), port.get('appProtocol')) or port['port'] == 443 else 'http'
+    """The scheme that a port declares, or that its name or number suggests. Most other ports speak HTTP."""
+    declared = port.get('appProtocol', '').rpartition('/')[2].lower()
+    if re.fullmatch('[a-z][a-z0-9.-]*', declared):
+        return SCHEMES.get(declared, declared)
+    for name in (port.get('name', ''), str(port['targetPort'])):
+        words = [word for word in name.split('-') if word != 'tcp']
+        for word in words:
+            if word in SCHEMES and (len(words) == 1 or word in {'http', 'https'}):  # `redis-metrics` is not Redis
+                return SCHEMES[word]
+    return USUAL_SCHEMES.get(port['port']) or USUAL_SCHEMES.get(port['targetPort'], 'http')
 
 
-def _assigned(session: Session, target: Target) -> Obj:
-    """A load balancer, once it has an address or has been refused one. Raises CommandError."""
-    for service in filter(None, states(session, target, WAIT_S)):
-        if entries_of(service) or get_condition(service, CONDITION):
-            return service
-    raise CommandError(f'{target.label} got no address within {WAIT_S:g} s; `kctl why {target.label}` says why')
-
-
-def _load_balancer_for(session: Session, target: Target, service: Obj, own: list[Obj]) -> tuple[list[Obj], list[int]]:
-    """Give a Service a load balancer with the same pods. Returns its addresses, and its port for each of `own`."""
-    if not spec_of(service).get('selector'):
-        raise CommandError(f'{target.label} has no selector; `kctl shell` reaches it')
-    beside = Target(target.known, _name_beside(target.name), target.namespace)
-    present = {}
-    with suppress(ApiError):  # the apply below reports any other reason than its absence
-        present = session.http.get(beside.path)
-    if present and (controller_of(present) or {}).get('name') != target.name:
-        raise CommandError(f'{beside.label} exists, and does not belong to {target.label}')
-    earlier = [port['port'] for port in spec_of(present).get('ports') or ()][:1] if entries_of(present) else []
-    for first in (*earlier, *FIRST_PORTS):  # a URL that was printed before stays
-        numbers = [*range(first, first + len(own))]
-        if not any(ports.is_taken(ports.spare_address(), number, 'TCP') for number in numbers):
-            break
-    options = {'fieldManager': 'kctl-url', 'force': 'true'}
-    body = _manifest(beside.name, service, own, numbers)
-    session.http.call('PATCH', beside.path, options, body, {'Content-Type': 'application/apply-patch+yaml'})
-    session.http.wait_for(catchup.CAUGHT_UP_PATH, {'timeout': f'{WAIT_S:f}s'}, within_s=WAIT_S + ANSWER_S)
-    assigned = _assigned(session, beside)
-    if not entries_of(assigned):
-        raise CommandError(f'{beside.label} gets no address: {(get_condition(assigned, CONDITION) or {})["message"]}')
-    return entries_of(assigned), numbers
-
-
-def _name_beside(name: str) -> str:
-    if len(f'{name}-url') <= NAME_MAX:
-        return f'{name}-url'
-    return f'{name[: NAME_MAX - 12]}-{hashlib.sha256(name.encode()).hexdigest()[:7]}-url'
-
-
-def _manifest(name: str, service: Obj, own: list[Obj], numbers: list[int]) -> Obj:
-    owner = {
-        'apiVersion': 'v1',
-        'kind': 'Service',
-        'name': name_of(service),
-        'uid': uid_of(service),
-        'controller': True,
+def _warn_of_missing_pods(session: Session, target: Target, service: Obj) -> None:
+    selector = {'labelSelector': f'kubernetes.io/service-name={target.name}'}
+    served = {
+        port.get('name', '')
+        for piece in session.http.get(ENDPOINTSLICES.path(target.namespace), selector)['items']
+        if any(get_path(endpoint, 'conditions.ready') is not False for endpoint in piece.get('endpoints') or ())
+        for port in piece.get('ports') or ()
     }
-    kept = ('selector', 'sessionAffinity', 'publishNotReadyAddresses', 'ipFamilies', 'ipFamilyPolicy')
-    return {
-        'apiVersion': 'v1',
-        'kind': 'Service',
-        'metadata': {'name': name, 'ownerReferences': [owner]},
-        'spec': {
-            **{key: value for key, value in spec_of(service).items() if key in kept},
-            'type': 'LoadBalancer',
-            'allocateLoadBalancerNodePorts': False,
-            'ports': [
-                {'name': f'port-{port["port"]}', 'port': number, 'protocol': 'TCP', 'targetPort': port['targetPort']}
-                for port, number in zip(own, numbers, strict=True)
-            ],
-        },
-    }
+    idle = ', '.join(str(port['port']) for port in tcp_ports(service) if port.get('name', '') not in served)
+    if idle:
+        warn(f'Warning: no ready pod serves port {idle} of {target.label}; `kctl why {target.label}` says why')
 
 
 def _of_ingress(session: Session, target: Target, layout: Layout) -> list[str]:
+    if has_container(layout.data):
+        raise CommandError('the ingress is in a container; `kctl cluster restart --publish 8080:80` leads there')
     if not layout.is_server:
         raise CommandError(f'only servers run the ingress; run this command on one, or {ELSEWHERE}')
     ingress = next(filter(entries_of, filter(None, states(session, target, WAIT_S))), None)

@@ -28,6 +28,7 @@ from kcore.meta.gvk import CONFIGMAPS, ENDPOINTSLICES, NETWORKPOLICIES, NODES
 from kcore.meta.objects import labels_of
 from kcore.tasks import start_detached, start_restarting, stop
 from knode.agent.names import NAMED_INDEX, NameService, Tasks, relay_address
+from knode.agent.urls import UrlFile
 from knode.network.dns.zone import named_addresses
 from knode.network.known import PersistedInformers
 from knode.network.mesh.clusterset import PORT_OFFSET, ClusterSet
@@ -153,10 +154,13 @@ class ServiceNetwork:
             traced=self._traced,
             min_sync_s=SERVICE.seconds if config.pace == KUBERNETES_PACE else 0.0,
         )
-        client.progress.track('Service proxy', self._proxier.has_work)
+        client.progress.track('Service proxy', self._has_proxy_work)
         keeper.informer.on_change(lambda old, new: self._proxier.look())
         self._tasks['service events'] = self._events.run
         self._servers: Tasks = {PROXY: self._proxier.run}
+        self._urls = config.url_file and UrlFile(env.disk, config.url_file, self._proxier.serve_urls)
+        if self._urls:
+            self._servers['URLs of Services'] = self._urls.run
         self._running: dict[str, asyncio.Task[NoReturn]] = {}
         self._sources = [services, self._slices]
         self._serving: asyncio.Task[None] | None = None
@@ -329,6 +333,11 @@ class ServiceNetwork:
             )
             return '', self._config.dns_listen or ''
         return address, join_address(address, PORT)
+
+    def _has_proxy_work(self) -> bool:
+        if self._urls:  # `kctl url` has written the file, and now waits until the cluster has caught up
+            self._urls.look()
+        return self._proxier.has_work()
 
     def _on_facts(self) -> None:
         self._proxier.look()

@@ -66,6 +66,7 @@ class NodeConfig(Config):
     volume_pause_max_s: float = Field(
         120.0, ge=0, description='Longest pause of pods while their volumes are copied; 0: never pause them.'
     )
+    url_file: Path | None = Field(None, description='File in which `kctl url` gives ports of 127.0.0.1 to Services.')
     policy_dir: Path | None = Field(
         None,
         description='Directory for the NetworkPolicies of traced pods; default: in --data-dir. Local nodes share it.',

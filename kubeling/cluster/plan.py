@@ -493,6 +493,7 @@ class ClusterPlan:
             **({'registry-port': str(lay.address('registry', 1)[1])} if lay.settings.registry else {}),
             **({'registry-names': str(lay.data.parent / NAMES_FOLDER)} if lay.settings.node_names else {}),
             'volume-dir': str(lay.volumes),
+            'url-file': str(lay.url_file),
             'policy-dir': str(lay.policies),
         }
 

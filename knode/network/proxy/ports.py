@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from kcore.shares import Shares
 from knode.network.proxy.choice import Choice
-from knode.network.proxy.model import NOTHING, Frontend, Plan, Target
+from knode.network.proxy.model import LOCALHOST, NOTHING, Frontend, Plan, Target
 from knode.network.proxy.onnode import NodePort
 from knode.network.proxy.route import Route
 from knode.network.proxy.sockets import reserve
@@ -153,7 +153,7 @@ class Ports:
                 self._reserved[frontend] = reserve((frontend.ip, frontend.port))
 
     def _is_shown(self, frontend: Frontend) -> bool:
-        """Whether it is a TCP port of the machine that is published, a node port, or a load balancer's.
+        """Whether it is a TCP port of the machine that is published, a URL's, a node port, or a load balancer's.
 
         With loopback addresses, a pod may need a load balancer's port on all addresses.
         """
@@ -162,7 +162,7 @@ class Ports:
         if frontend in self._published:
             return True
         owner = owner_of(frontend.ip)
-        is_nodes = NODES <= owner < BALANCERS or frontend.ip == self._work.address
+        is_nodes = NODES <= owner < BALANCERS or frontend.ip in {self._work.address, LOCALHOST}
         return (frontend, True) in self._claims and (
             is_nodes or (owner == BALANCERS and self._work.has_private_addresses)
         )

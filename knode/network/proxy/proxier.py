@@ -21,6 +21,7 @@ from kclient.progress import Wakeup
 from kcore.contracts.balancer import CONDITION, entries_of, served_port
 from kcore.contracts.gap_recorder import GapRecorder
 from kcore.contracts.gaps import Gap
+from kcore.contracts.urls import ServiceUrl
 from kcore.env import Env
 from kcore.ip import IPV4, IPV4_LOOPBACK_PREFIX, join_address
 from kcore.meta.addresses import cluster_ips
@@ -50,6 +51,7 @@ from knode.network.proxy.remote import REMOTE_POD
 from knode.network.proxy.scans import reset_after_look
 from knode.network.proxy.sockets import PRIVILEGED_PORTS, abort, has_address
 from knode.network.proxy.traced import publish_route, with_warnings
+from knode.network.proxy.urls import with_urls
 from knode.network.proxy.work import Work
 from knode.network.traced import TracedNetwork
 
@@ -140,10 +142,13 @@ class Proxier:
         self._told = Counter[str]()
         self._reset: set[str] = set()
         """The ports of Services that were reported for a reset since the last retry."""
+        self._limited: set[tuple[str, str]] = set()
+        """The limits that were reported since the last retry, each with its destination."""
         self._warned: dict[str, tuple[str, ...]] = {}
         self._planned_for: NodeFacts | None = None
         self._health: dict[int, HealthPort] = {}
         self._health_of: dict[str, dict[int, Health]] = {}
+        self._urls: dict[str, list[ServiceUrl]] = {}
         services.store.add_indexer(PRIVATE_INDEX, _private_ip)
         services.on_change(self._on_service)
         slices.store.add_indexer(EXPORT_INDEX, export_of)
@@ -173,6 +178,14 @@ class Proxier:
         """Whether a known change has not reached the sockets or the kernel's rules yet."""
         return self._wake.has_work() or (self._side is not None and self._side.has_work())
 
+    def serve_urls(self, urls: Iterable[ServiceUrl]) -> None:
+        """Serve these URLs from now on, and no others."""
+        before = self._urls
+        self._urls = {}
+        for url in sorted(urls):
+            self._urls.setdefault(url.service, []).append(url)
+        self._mark(key for key in before | self._urls if before.get(key) != self._urls.get(key))
+
     def look(self) -> None:
         """Wake the proxy, because the node's `NodeFacts` may have changed."""
         self._wake.set()
@@ -183,6 +196,7 @@ class Proxier:
         work = Work(self._env, self._prefix, networks, self._listeners, self._traced)
         work.has_service = partial(self._services.store.by_index, PRIVATE_INDEX)
         work.reset_client = partial(self._reset_client, work)
+        work.on_limit = self._warn_of_limit
         ports = Ports(work, self._refused, {Frontend(p.protocol, p.ip, p.port) for p in self._facts().published})
         if self._traced is not None:
             ports.on_change = partial(publish_route, self._traced, work)
@@ -231,6 +245,7 @@ class Proxier:
                 retry_at = clock.monotonic() + RETRY_S
                 self._told.clear()
                 self._reset.clear()
+                self._limited.clear()
                 for frontend in ports.to_retry():
                     ports.settle(frontend)
                     await self._slicer.pause()
@@ -271,6 +286,7 @@ class Proxier:
             is_routable = IPV4.is_address(facts.address) and not facts.address.startswith(IPV4_LOOPBACK_PREFIX)
             work.address = facts.address if is_routable else ''
             self._mark([*self._services.store.keys(), *([AGENT] if facts.private or facts.dns_relays else [])])
+            self._mark(self._urls)
             self._mark(f'{POD_KEY_PREFIX}{key_of(p)}' for p in self._pods.store.list() if _has_host_ports(p))
         waiting = set(self._dirty)
         if not waiting:
@@ -309,10 +325,11 @@ class Proxier:
             return host_ports(pod, facts, own=self._has_own_network(pod), has_address=has_address)
         service = self._services.store.get(key)
         slices_of = partial(self._slices.store.by_index, SERVICE_INDEX)
-        if service is None:
-            return NOTHING
-        made = plan(service, current(slices_of(key), slices_of), facts)
-        return made if self._traced is None else with_warnings(self._traced, service['spec'].get('clusterIP'), made)
+        slices = [*current(slices_of(key), slices_of)]
+        made = plan(service, slices, facts) if service else NOTHING
+        if service and self._traced is not None:
+            made = with_warnings(self._traced, service['spec'].get('clusterIP'), made)
+        return with_urls(made, self._urls.get(key, ()), service, slices, facts)
 
     def _has_own_network(self, pod: Obj) -> bool:
         if self._traced is not None:
@@ -394,6 +411,15 @@ class Proxier:
             'Kubernetes it could not connect. Check targetPort, and that the server does not listen only on localhost'
         )
         self._emit(target.service, text, kind='BackendUnreachable')
+
+    def _warn_of_limit(self, limit: str, client: str, destination: str) -> None:
+        if (limit, destination) not in self._limited and len(self._limited) < EVENTS_MAX:
+            self._limited.add((limit, destination))
+            text = (
+                f'node {self._facts().node} has reached its limit of {limit}, and cuts off those from {client} to '
+                f'{destination}, which have their share. `kctl help limits` has the limits'
+            )
+            self._emit(destination, text, kind='ProxyLimitReached')
 
     def _is_expected(self, service: Obj, frontend: Frontend, why: ListenFailure) -> bool:
         """Whether the frontend is served on another port, or may be by another machine."""

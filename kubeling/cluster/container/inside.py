@@ -30,7 +30,7 @@ from kubeling.cluster.container.request import StartRequest
 from kubeling.cluster.container.sharing import HOME, OUTSIDE
 from kubeling.cluster.errors import ClusterError, LeftRunning
 from kubeling.cluster.lifecycle.down import down
-from kubeling.cluster.settings.layout import CONTAINER_FILE, CONTAINER_VARIABLE, Layout
+from kubeling.cluster.settings.layout import CONTAINER_FILE, CONTAINER_VARIABLE, URL_FILE, Layout
 
 UPKEEP_S = 10.0
 """A renewed certificate is copied out within this time, and a deleted data directory is noticed."""
@@ -109,6 +109,7 @@ def run(command: Sequence[str]) -> int:
 def main(program: str, *arguments: str) -> int:
     env = Env.real()
     data = Path(os.environ[CONTAINER_VARIABLE])
+    os.environ['KNODE_URL_FILE'] = str(OUTSIDE / URL_FILE)
     if program == 'serve':
         asyncio.run(serve(data, [Port(*port) for port in json.loads(arguments[0])], env))
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)

@@ -7,13 +7,14 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
+from kcore.contracts.urls import URL_ADDRESS
 from kcore.env import Env
 from kubeling.cluster import release
 from kubeling.cluster.container import commands, image, ports, record, sharing, surroundings
 from kubeling.cluster.container.engine import Engine
 from kubeling.cluster.container.record import Container
 from kubeling.cluster.container.request import StartRequest
-from kubeling.cluster.directory import intact, lock
+from kubeling.cluster.directory import intact, lock, urls
 from kubeling.cluster.errors import ClusterError, LeftRunning
 from kubeling.cluster.lifecycle import preparation
 from kubeling.cluster.lifecycle.start import Started
@@ -71,6 +72,8 @@ def start(engine: Engine, data: Path, request: StartRequest, env: Env, say: Say,
                 raise ClusterError(f'the cluster in {data} already runs with other settings; {how}.')
             return _start_inside(container, request, settings, env)
         ports.require_free(ports.of(layout), but=held)
+        if not held:
+            urls.give_up_taken(layout, env)
         paths = _paths_to_mount(layout, request, env)
         binds = sharing.bind_options(paths, data)
         built = image.ensure(engine, wanted.base_image, env, say)  # a failed build leaves the cluster running
@@ -121,7 +124,7 @@ def _paths_to_mount(layout: Layout, request: StartRequest, env: Env) -> list[Pat
 
 
 def _run_container(container: Container, layout: Layout, binds: list[str], env: Env) -> None:
-    published = ports.of(layout)
+    published = [*ports.of(layout), *(ports.Port(URL_ADDRESS, port) for port in urls.ports_for_container(layout, env))]
     options = [f'--name={container.name}', *commands.common_options(container, env, own_network=True), *binds]
     options += ports.publish_options(published)
     options.append('--stop-signal=SIGINT')  # a first process ignores SIGTERM until it has a handler

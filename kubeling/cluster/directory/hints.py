@@ -76,9 +76,7 @@ def what_to_try(layout: Layout, *, hello: bool, url: str = '') -> str:
     has_real_pods = layout.settings.nodes and (IS_LINUX or in_container)
     if hello and has_real_pods:  # a simulated pod has no log
         more += f'  {kubectl} logs -f deploy/hello\n'
-    if in_container:  # this machine does not reach the addresses of pods
-        more += f'  {kubectl} port-forward service/hello 8080:80\n' if hello else ''
-    elif url:
+    if url:
         more += f'  curl {url}\n'
     if layout.settings.is_private and has_real_pods and not in_container:
         more += f"  {kctl()} shell{data_dir_option(layout)}    # a shell in the cluster's network\n"

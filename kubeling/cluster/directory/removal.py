@@ -17,7 +17,7 @@ LAYOUT_FILE = 'cluster.json'
 EARLIER_FILE = '.not-kubeling'
 """The file that lists the user's own entries which had the names of a cluster's files before it was created."""
 OWN = re.compile(
-    r'\.lock|\.?((cluster|container|roster|machine|backups)\.json|kubeconfig|retired|split|mover-id)(\.[\w.]*tmp)?'
+    r'\.lock|\.?((cluster|container|roster|machine|backups|urls)\.json|kubeconfig|retired|split|mover-id)(\.[\w.]*tmp)?'
     r'|pki(\.\d+)?|persistent-volumes|(?P<role>api|manager|node|simulator)-\d+|(?P<store>store)-\d+(\.\d+)?'
 )
 COMMON = frozenset({'images', 'logs', 'run'})
@@ -41,7 +41,7 @@ REMAINS = ('persistent-volumes/pvc-*/data', 'persistent-volumes/snap*/data', 'no
 """Patterns of the folders that `rm -r` and `git clean` may leave, because the users of containers own their files."""
 SECRET_PATTERNS = (
     *('/.gitignore', '/.lock', '/.not-kubeling', '/cluster.json', '/roster.json', '/backups.json', '/kubeconfig'),
-    *('/container.json', '/machine.json'),
+    *('/container.json', '/machine.json', '/urls.json'),
     *('/pki/', '/pki.[0-9]*/', '/persistent-volumes/', '/api-[0-9]*/', '/node-[0-9]*/', '/store-[0-9]*/'),
     *('/run/', '/logs/', '/images/registry/', '/images/layers-*/', '/images/blobs/', '/images/drafts/'),
 )

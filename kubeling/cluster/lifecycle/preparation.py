@@ -11,7 +11,7 @@ import psutil
 
 from kcore.env import Env
 from knode.node.linux import userns
-from kubeling.cluster.directory import claims, hints, intact, supervisors
+from kubeling.cluster.directory import claims, hints, intact, supervisors, urls
 from kubeling.cluster.directory.stopping import stop_leftovers
 from kubeling.cluster.directory.supervisors import SUPERVISOR
 from kubeling.cluster.errors import ClusterError
@@ -228,5 +228,6 @@ def prepare(layout: Layout, env: Env, machine: int | None = None) -> list[Compon
     check_ports(layout, components)
     if not active:  # the agents of the other terminals have them
         network.require_published_ports(layout, holder_of)
+        urls.give_up_taken(layout, env)
     layout.save(env)
     return components

@@ -10,7 +10,7 @@ from pathlib import Path
 from kcore.env import Env
 from knode.agent.discovery import Invitation, discover_cluster
 from kubeling.cluster import release, signposts
-from kubeling.cluster.directory import claims, hints, intact, supervisors
+from kubeling.cluster.directory import claims, hints, intact, supervisors, urls
 from kubeling.cluster.directory.lock import exclusive_lock
 from kubeling.cluster.directory.stopping import stop_leftovers
 from kubeling.cluster.directory.supervisors import SUPERVISOR
@@ -191,6 +191,7 @@ async def _restart(layout: MachineLayout, heard: Heard, start: Start, env: Env) 
     if layout.settings.storage != before.storage:  # otherwise a server also starts while etcd is down
         check_storage(layout, env, new=False)
     check_addresses(layout)
+    urls.give_up_taken(layout, env)
     backups.check_if_given(layout, start.given, env)
     joining.check_version(layout, roster)
     if not before.registry:  # a remembered option never keeps a server down

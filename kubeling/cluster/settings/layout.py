@@ -3,6 +3,7 @@
     <data>/cluster.json            what was started; `up` without flags starts the same again
     <data>/kubeling.yaml           the user's configuration, or a link to it
     <data>/kubeconfig              for people (0600)
+    <data>/urls.json               the ports of 127.0.0.1 that `kctl url` has given to Services
     <data>/pki/                    authority, certificates, component kubeconfigs
     <data>/node-1/manifests/       static pods of a node: drop a manifest in
     <data>/store-1/ … node-1/ …    the durable state of each member and node
@@ -60,6 +61,7 @@ CONFIG_FILE = 'kubeling.yaml'
 CONTAINER_FILE = 'container.json'
 CONTAINER_VARIABLE = 'KUBELING_CONTAINER_DATA'
 """Names the data directory inside the containers of `--in docker`."""
+URL_FILE = 'urls.json'
 SHELL_VARIABLE = 'KUBELING_SHELL'
 """Names the cluster's context inside `kctl shell`."""
 
@@ -294,6 +296,11 @@ class Layout:
     def volumes(self) -> Path:
         """The directory of the volumes that the nodes provision."""
         return Path(os.path.abspath(os.environ.get('KNODE_VOLUME_DIR') or self.data / 'persistent-volumes'))
+
+    @property
+    def url_file(self) -> Path:
+        """The file of the Services' URLs. For a cluster in a container it lies outside, where `kctl url` writes it."""
+        return Path(os.environ.get('KNODE_URL_FILE') or self.data / URL_FILE)
 
     def runs(self, n: int) -> Path:
         """The records of the components that node `n` shows as mirror pods."""

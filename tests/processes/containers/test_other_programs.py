@@ -50,7 +50,7 @@ def get(url):
 
 async def test_a_load_balancer_stays_pending_beside_it_and_leaves_it_the_port(private_pods, port):
     pods = private_pods
-    with socket.create_server(('', port)), socket.create_server(('', 18_080)):
+    with socket.create_server(('', port)):
         await web(pods, port, type='LoadBalancer')
         [url] = urls(pods, 'web')
         assert get(url).startswith('web ')
@@ -62,11 +62,6 @@ async def test_a_load_balancer_stays_pending_beside_it_and_leaves_it_the_port(pr
     assert f'another program of the machine has the port {port}/TCP' in get_condition(service, CONDITION)['message']
     socket.create_server(('', port)).close()
     await pods.client.delete(SERVICES, 'web', pods.namespace)
-
-    async def is_empty():
-        return not (await pods.client.list(SERVICES, pods.namespace)).items
-
-    await until(is_empty, within_s=60, what='the end of the Service of the URL')
 
 
 async def test_it_gets_no_port_that_the_cluster_shows_while_that_has_no_backend(private_pods, port):
@@ -140,11 +135,3 @@ async def test_each_host_of_an_ingress_has_a_url_that_needs_no_header(private_po
     ]
     assert [get(url).split()[0] for url in found] == ['web'] * 4
     await pods.client.delete(INGRESSES, 'front', pods.namespace)
-
-
-async def test_a_url_replaces_no_service_of_the_user(private_pods):
-    pods = private_pods
-    for name in ('web', 'web-url'):
-        await pods.make(SERVICES, name, spec={'selector': {'name': name}, 'ports': [{'port': 80}]})
-    done = pods.machine.kctl('url', '-n', pods.namespace, 'web', check=False)
-    assert (done.returncode, done.stderr) == (1, 'error: service/web-url exists, and does not belong to service/web\n')

@@ -76,6 +76,8 @@ def test_a_mac_runs_its_cluster_in_a_container(docker, mac):
     mac.kctl('apply -f ../app/app.yaml')
     await_page()
 
+    url = mac.kctl('url app').split()[0]
+    assert quickstart.PAGE in mac.python('-c', FETCH, url)
     assert '--publish 8080:30080' in mac.kctl('why service/app')
     assert 'only on loopback' in mac.kctl('cluster restart --publish 0.0.0.0:8080:80', code=1)
     assert 'docker' in mac.kctl('cluster list').split()

@@ -5,15 +5,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from kcore.contracts.balancer import CONDITION
 from kcore.env import Env
 from kctl.verbs.lib.watching import states
+from kubeling.cluster.directory import urls
 from kubeling.cluster.settings.layout import CONTAINER_FILE, Layout
 from kubeling.cluster.settings.model import ClusterSettings
 
 NO_NODE = 'error: the cluster has no node with real pods on this machine; `kctl port-forward` reaches it from here\n'
-FULL = {'type': CONDITION, 'status': 'False', 'reason': 'Full', 'message': 'the pool is full'}
-REFUSED = {'conditions': [FULL | {'lastTransitionTime': '2026-01-01T00:00:00Z'}]}
 BACKEND = {'service': {'name': 'web', 'port': {'number': 80}}}
 
 
@@ -26,7 +24,7 @@ def machine(tmp_path, monkeypatch):
     """A local cluster. An object that is waited for gets its entry of `statuses`, and then the time is over."""
     layout = Layout(tmp_path)
     layout.save(Env.real())
-    made = SimpleNamespace(layout=layout, statuses={'web-url': at('127.0.0.9')}, taken=set())
+    made = SimpleNamespace(layout=layout, statuses={}, taken=set(), awaited=[])
 
     def before_and_after(session, target, within_s):
         yield from states(session, target, 0)
@@ -40,6 +38,7 @@ def machine(tmp_path, monkeypatch):
     monkeypatch.setattr('kctl.verbs.url.data_of', lambda *_: tmp_path)
     monkeypatch.setattr('kctl.verbs.url.IS_LINUX', True)
     monkeypatch.setattr('kcore.ports.is_taken', lambda address, port, protocol: port in made.taken)
+    monkeypatch.setattr('kctl.verbs.url.await_agents', lambda layout, given, env: made.awaited.extend(given))
     return made
 
 
@@ -62,76 +61,109 @@ def rule(host, *paths):
     return {'host': host} | ({'http': {'paths': entries}} if paths else {})
 
 
-def test_a_load_balancer_has_a_url_for_each_tcp_port_and_gets_no_second_service(machine, space):
-    ports = [
-        {'name': 'plain', 'port': 80},
-        {'name': 'dns', 'port': 53, 'protocol': 'UDP'},
-        {'name': 'usual', 'port': 443},
-        {'name': 'https', 'port': 81},
-        {'name': 'declared', 'port': 82, 'appProtocol': 'https'},
-    ]
-    service(space, type='LoadBalancer', ports=ports)
-    machine.statuses['web'] = {'loadBalancer': {'ingress': [{'hostname': 'lb.test'}]}}
-    urls = ['http://lb.test:80', 'https://lb.test:443', 'https://lb.test:81', 'https://lb.test:82']
-    assert space('url', 'web').out.split() == urls
-    assert space('get', 'services', '-o', 'name').out == 'service/web\n'
+def endpoints(space, port_name, *, ready):
+    piece = {
+        'apiVersion': 'discovery.k8s.io/v1',
+        'kind': 'EndpointSlice',
+        'metadata': {'name': f'web-{port_name}', 'labels': {'kubernetes.io/service-name': 'web'}},
+        'addressType': 'IPv4',
+        'ports': [{'name': port_name, 'port': 8080}],
+        'endpoints': [{'addresses': ['10.244.0.2'], 'conditions': {'ready': ready}}],
+    }
+    assert space('apply', '-f', '-', stdin=json.dumps(piece)).code == 0
 
 
-@pytest.mark.parametrize(
-    ('spec', 'status'),
-    [({}, {}), ({'type': 'LoadBalancer'}, REFUSED), ({'type': 'LoadBalancer', 'loadBalancerClass': 'a.test/b'}, {})],
-    ids=['cluster ip', 'refused', 'another class'],
-)
-def test_any_other_service_is_reached_through_a_load_balancer_with_the_same_pods(machine, space, spec, status):
-    service(space, ports=[{'name': 'a', 'port': 80, 'targetPort': 8000}, {'name': 'b', 'port': 443}], **spec)
-    machine.statuses['web'] = status
-    assert space('url', 'web').out.split() == ['http://127.0.0.9:18080', 'https://127.0.0.9:18081']
-    beside = json.loads(space('get', 'service/web-url', '-o', 'json').out)['spec']
-    assert beside['selector'] == {'app': 'web'}
-    assert [(port['port'], port['targetPort']) for port in beside['ports']] == [(18080, 8000), (18081, 443)]
-
-
-def test_a_url_avoids_the_ports_of_other_programs_and_then_stays(machine, space):
-    service(space, ports=[{'name': 'a', 'port': 80}, {'name': 'b', 'port': 81}])
-    machine.taken = {18081}
-    urls = ['http://127.0.0.9:18180', 'http://127.0.0.9:18181']
-    assert space('url', 'web').out.split() == urls
-    machine.taken = set()
-    assert space('url', 'web').out.split() == urls
-
-
-def test_a_refusal_is_reported_with_its_reason_and_its_ports_are_not_kept(machine, space):
-    service(space)
-    machine.statuses['web-url'] = REFUSED
-    machine.taken = {18080}
-    assert space('url', 'web').err == 'error: service/web-url gets no address: the pool is full\n'
-    machine.taken = set()
-    space('url', 'web')
-    assert space('get', 'service/web-url', '-o', 'jsonpath={.spec.ports[*].port}').out == '18080'
+@pytest.mark.parametrize('spec', [{}, {'type': 'LoadBalancer'}, {'clusterIP': 'None'}, {'selector': {}}], ids=str)
+def test_every_kind_of_service_gets_a_port_of_localhost_and_no_object_changes(machine, space, spec):
+    service(space, ports=[{'name': 'a', 'port': 80}, {'name': 'b', 'port': 53, 'protocol': 'UDP'}], **spec)
+    before = space('get', 'services', '-o', 'json').out
+    printed = space('url', 'web').out
+    assert [printed] == [f'http://127.0.0.1:{port}\n' for port in machine.awaited]
+    assert json.loads(space('get', 'services', '-o', 'json').out)['items'] == json.loads(before)['items']
 
 
 @pytest.mark.usefixtures('machine')
+def test_a_url_has_the_scheme_of_its_port(space):
+    cases = [
+        ({'name': 'plain'}, 'http'),
+        ({'name': 'usual', 'port': 443}, 'https'),
+        ({'name': 'behind', 'targetPort': 8443}, 'https'),
+        ({'name': 'https-admin'}, 'https'),
+        ({'name': 'named', 'targetPort': 'https'}, 'https'),
+        ({'name': 'http', 'port': 8443}, 'http'),
+        ({'name': 'tcp-postgresql'}, 'postgresql'),
+        ({'name': 'cache', 'port': 6379}, 'redis'),
+        ({'name': 'redis-metrics'}, 'http'),
+        ({'name': 'https', 'appProtocol': 'kubernetes.io/h2c'}, 'http'),
+        ({'name': 'declared', 'appProtocol': 'HTTPS'}, 'https'),
+        ({'name': 'other', 'appProtocol': 'imaps'}, 'imaps'),
+        ({'name': 'no-scheme', 'appProtocol': 'a_b'}, 'http'),
+    ]
+    service(space, ports=[{'port': number} | port for number, (port, _) in enumerate(cases, 80)])
+    assert [url.partition(':')[0] for url in space('url', 'web').out.split()] == [scheme for _, scheme in cases]
+
+
+@pytest.mark.usefixtures('machine')
+def test_the_ports_without_a_ready_pod_are_named_beside_the_urls(space):
+    service(space, ports=[{'name': 'a', 'port': 80}, {'name': 'b', 'port': 81}])
+    warning = 'Warning: no ready pod serves port {} of service/web; `kctl why service/web` says why\n'
+    done = space('url', 'web')
+    assert (done.code, len(done.out.split()), done.err) == (0, 2, warning.format('80, 81'))
+    endpoints(space, 'a', ready=True)
+    endpoints(space, 'b', ready=False)
+    assert space('url', 'web').err == warning.format(81)
+    endpoints(space, 'b', ready=True)
+    assert space('url', 'web').err == ''
+
+
 @pytest.mark.parametrize(
     ('spec', 'error'),
     [
         ({'ports': [{'port': 53, 'protocol': 'UDP'}]}, 'has no TCP port'),
-        ({'type': 'ExternalName', 'externalName': 'a.test', 'ports': []}, 'has no TCP port'),
-        ({'selector': {}}, 'has no selector; `kctl shell` reaches it'),
-        ({'type': 'LoadBalancer'}, 'got no address within 30 s; `kctl why service/web` says why'),
+        ({'type': 'ExternalName', 'externalName': 'a.test'}, 'is only another name for a.test'),
     ],
 )
-def test_a_service_that_cannot_have_a_url_is_refused(space, spec, error):
+def test_a_service_that_cannot_have_a_url_is_refused(machine, space, spec, error):
     service(space, **spec)
     done = space('url', 'web')
     assert (done.code, done.out, done.err) == (1, '', f'error: service/web {error}\n')
-    assert space('get', 'services', '-o', 'name').out == 'service/web\n'
+    assert not machine.layout.url_file.exists()
+
+
+@pytest.mark.usefixtures('machine')
+def test_a_url_that_no_agent_serves_is_not_printed(space, monkeypatch):
+    monkeypatch.setattr('kctl.verbs.url.await_agents', urls.await_agents)
+    monkeypatch.setattr(urls, 'TAKEN_S', 0.06)
+    service(space)
+    done = space('url', 'web')
+    assert (done.code, done.out) == (1, '')
+    assert done.err.startswith('error: service/web gets no URL: no node agent of this machine serves it.')
+
+
+def test_upstreams_api_server_is_not_asked_whether_the_cluster_has_caught_up(machine, space, monkeypatch):
+    monkeypatch.setattr('kcore.contracts.catchup.CAUGHT_UP_PATH', '/unknown')
+    service(space)
+    assert space('url', 'web').code == 1
+    monkeypatch.setattr(ClusterSettings, 'is_upstream', True)
+    assert space('url', 'web').out == f'http://127.0.0.1:{machine.awaited[0]}\n'
+
+
+def test_a_cluster_in_a_container_on_a_mac_has_urls_at_the_ports_that_its_engine_publishes(machine, space, monkeypatch):
+    monkeypatch.setattr('kctl.verbs.url.IS_LINUX', False)
+    monkeypatch.setattr('kctl.verbs.url.await_agents', urls.await_agents)
+    (machine.layout.data / CONTAINER_FILE).touch()
+    published = urls.ports_for_container(machine.layout, Env.real())
+    service(space)
+    assert space('url', 'web').out == f'http://127.0.0.1:{published[0]}\n'
+    ingress(space)
+    assert '--publish 8080:80' in space('url', 'ingress/web').err
 
 
 def test_another_kind_has_no_url(kctl):
     assert 'deployment.apps/web is neither a Service nor an Ingress' in kctl('url', 'deploy/web').err
 
 
-@pytest.mark.parametrize('where', ['elsewhere', 'deleted', 'not on Linux', 'in a container', 'without nodes'])
+@pytest.mark.parametrize('where', ['elsewhere', 'deleted', 'not on Linux', 'without nodes'])
 def test_only_a_cluster_with_pods_on_this_machine_has_urls(machine, space, monkeypatch, where):
     service(space)
     data = machine.layout.data
@@ -139,7 +171,6 @@ def test_only_a_cluster_with_pods_on_this_machine_has_urls(machine, space, monke
         'elsewhere': lambda: monkeypatch.setattr('kctl.verbs.url.data_of', lambda *_: None),
         'deleted': (data / 'cluster.json').unlink,
         'not on Linux': lambda: monkeypatch.setattr('kctl.verbs.url.IS_LINUX', False),
-        'in a container': (data / CONTAINER_FILE).touch,
         'without nodes': lambda: Layout(data, ClusterSettings(nodes=0)).save(Env.real()),
     }
     changes[where]()

@@ -53,7 +53,7 @@ def test_kctl_is_named_in_the_shortest_way_that_finds_this_installation(
         ('loopback', 1, 'linux', {'logs', 'curl'}),
         ('private', 0, 'linux', {'curl'}),
         ('private', 1, 'macos', {'curl'}),
-        ('private', 1, 'a container on macos', {'logs', 'port-forward'}),
+        ('private', 1, 'a container on macos', {'logs', 'curl'}),
     ],
 )
 def test_only_the_ways_to_a_pod_that_work_are_suggested(tmp_path, monkeypatch, *, pod_network, nodes, place, suggested):

@@ -14,8 +14,10 @@ from prometheus_client import CollectorRegistry
 from kclient.informer import Informer
 from kclient.reflector import Begin, Commit, Delete, Put
 from kcore.contracts.gap_recorder import GapRecorder
+from kcore.contracts.urls import ServiceUrl
 from kcore.env import Env
 from kcore.meta.gvk import ENDPOINTSLICES, PODS, SERVICES
+from kcore.ports import bind_error
 from kcore.tasks import start_detached, stop
 from knode.network.proxy import backlog, scans, work
 from knode.network.proxy.dial import Dial
@@ -27,6 +29,7 @@ from knode.network.proxy.remote import Nowhere
 from tests.lab.waiting import until
 from tests.support import loops
 from tests.support.knode.network.gaps import failing_cases
+from tests.support.ports import free_port
 
 NET = f'127.{40 + os.getpid() % 20}.{os.getpid() // 20 % 250}'
 VIP = f'{NET}.101'
@@ -354,3 +357,40 @@ async def test_an_external_ip_does_not_take_the_node_port_of_a_service_without_e
     world.service(ports=[{'name': 'web', 'port': 18080, 'nodePort': 18000}])
     await until(lambda: not listens(NODE, 18000))
     assert 'has given this port to another Service' in world.told[0][2]
+
+
+async def test_the_port_of_a_url_is_held_while_its_service_is_gone_and_served_when_it_returns(world):
+    port = free_port()
+
+    async def state():
+        await until(lambda: not world.proxier.has_work())
+        return listens('127.0.0.1', port), bool(bind_error(socket.SOCK_STREAM, '127.0.0.1', port))
+
+    world.proxier.serve_urls([ServiceUrl(port, 'd/s', 'web', 18080)])
+    assert await state() == (False, True)
+    world.slice(POD)
+    world.service()
+    assert await state() == (True, True)
+    world.services.apply([Delete(world.services.store.get('d/s'))])
+    world.pod(containers=[{'ports': [{'hostIP': '127.0.0.1', 'hostPort': port, 'containerPort': 8080}]}])
+    assert await state() == (False, True)
+    world.pod(containers=[])
+    world.service()
+    assert await state() == (True, True)
+    world.proxier.serve_urls([])
+    assert await state() == (False, False)
+
+
+async def test_a_limit_is_reported_once_at_the_service_that_loses_by_it(world):
+    world.slice(POD)
+    world.service()
+    await until(lambda: not world.proxier.has_work())
+    limited = world.proxier._running[1]
+    limited.connections_max = 0
+    with contextlib.ExitStack() as stack:
+        for _ in range(2):
+            stack.enter_context(socket.create_connection((VIP, 18080), source_address=(NODE, 0)))
+        await until(lambda: limited.refused == 2)
+    [(kind, reason, text)] = world.told
+    assert (kind, reason) == ('Service', 'ProxyLimitReached')
+    assert text.startswith(f'node n1 has reached its limit of 0 TCP connections, and cuts off those from {NODE} to d/s')
