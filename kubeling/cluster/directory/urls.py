@@ -10,7 +10,7 @@ The functions raise ClusterError and OSError.
 import contextlib
 import os
 import socket
-import time
+import threading
 from collections.abc import Collection, Iterator
 
 from kcore import filelocks, ports
@@ -65,7 +65,7 @@ def await_agents(layout: Layout, given: Collection[int], env: Env) -> None:
                 'no node agent of this machine serves it. `kctl cluster status` shows whether one runs; '
                 'those of an earlier release need a restart.'
             )
-        time.sleep(TAKEN_LOOK_S)
+        threading.Event().wait(TAKEN_LOOK_S)
 
 
 def give_up_taken(layout: Layout, env: Env) -> None:

@@ -381,6 +381,23 @@ async def test_the_port_of_a_url_is_held_while_its_service_is_gone_and_served_wh
     assert await state() == (False, False)
 
 
+@pytest.fixture
+def quick_retry(monkeypatch):
+    monkeypatch.setattr('knode.network.proxy.proxier.RETRY_S', 0.01)
+
+
+async def test_a_limit_that_lasts_is_reported_again_after_a_while(quick_retry, world):
+    await until(lambda: not world.proxier.has_work())
+    world.service()
+
+    def is_repeated():
+        world.proxier._running[1].on_limit('1 TCP connections', NODE, 'd/s')
+        return len(world.told) > 1
+
+    await until(is_repeated)
+    assert {reason for _, reason, _ in world.told} == {'ProxyLimitReached'}
+
+
 async def test_a_limit_is_reported_once_at_the_service_that_loses_by_it(world):
     world.slice(POD)
     world.service()
