@@ -2,6 +2,7 @@
 
 import json
 import socket
+import subprocess
 import sys
 from urllib.parse import urlsplit
 
@@ -123,12 +124,16 @@ def test_a_cluster_that_is_restored_elsewhere_gets_neither_the_url_nor_the_publi
 def test_an_upgrade_keeps_the_published_port_and_the_load_balancer_of_an_earlier_url(new_cluster, tmp_path):
     cluster = new_cluster()
     check_out('0.9.0', tmp_path / 'old')
-    old = ('env', f'--chdir={tmp_path / "old"}', sys.executable, '-m', 'kctl')
+
+    def old_kctl(*words):
+        argv = [sys.executable, '-m', 'kctl', *words]
+        return subprocess.check_output(argv, cwd=tmp_path / 'old', env=cluster.environment, text=True)
+
     where = (f'--data-dir={cluster.data}', f'--port-base={cluster.port_base}')
-    cluster.run(*old, 'cluster', 'up', *where, *SMALL, '--nodes=1', f'--publish={cluster.port_base + 90}:30080')
+    old_kctl('cluster', 'up', *where, *SMALL, '--nodes=1', f'--publish={cluster.port_base + 90}:30080')
     run_pod(cluster, 'blue')
     expose(cluster, 'blue')
-    earlier = urlsplit(cluster.run(*old, 'url', 'web').stdout.strip())
+    earlier = urlsplit(old_kctl('url', 'web').strip())
     assert 'those of an earlier release need a restart' in cluster.kctl('url', 'web', check=False).stderr
 
     cluster.down()
