@@ -124,7 +124,7 @@ def _next_port(urls: Collection[ServiceUrl], env: Env) -> int:
 
 
 @contextlib.contextmanager
-def _turn(env: Env) -> Iterator[Obj]:
+def _turn(env: Env) -> Iterator[dict[str, int]]:
     """Yield the user's place in PORTS. It begins at random, away from that of other users.
 
     A user without a writable home, as in many containers, begins at random each time.
