@@ -105,6 +105,7 @@ def restore(
     """Recreate a cluster from a backup, with this machine as its only server."""
     with imports.quickly():
         from kubeling.cluster.archives.backup import restore as restoring  # noqa: PLC0415
+        from kubeling.cluster.archives.backup.unpacked import RestoreOptions  # noqa: PLC0415
         from kubeling.cluster.directory import hints, intact  # noqa: PLC0415
         from kubeling.cluster.directory.lock import exclusive_lock  # noqa: PLC0415
         from kubeling.cluster.machines import launch  # noqa: PLC0415
@@ -116,7 +117,7 @@ def restore(
         return print(*restoring.describe(file, passphrase(passphrase_file, env, new=False)), sep='\n')
     if not forwarding.data_inside():
         _forward_restore(data, completed(given, data), env)
-    options = restoring.RestoreOptions(name=name, address=address, nodes=nodes, volumes=volumes, leave=frozenset(leave))
+    options = RestoreOptions(name=name, address=address, nodes=nodes, volumes=volumes, leave=frozenset(leave))
     with exclusive_lock(Layout(data), env, starts=True):
         launch.require_stopped(data, env)
         if not force and (env.disk.exists(data / 'cluster.json') or intact.remains(data)):
