@@ -80,7 +80,7 @@ def secret():
 def test_each_secret_takes_one_line_of_a_pipe(monkeypatch, capsys):
     monkeypatch.setattr(sys, 'stdin', io.TextIOWrapper(io.BytesIO(b'\xef\xbb\xbfone\r\n two \n\xff\n')))
     assert [secret(), secret()] == ['one', 'two']
-    with pytest.raises(CommandError, match=r"^--token-file: 'utf-8' codec"):
+    with pytest.raises(CommandError, match=r'^--token-file is not UTF-8 text at byte 0; save it as UTF-8'):
         secret()
     assert capsys.readouterr() == ('', '')
 
