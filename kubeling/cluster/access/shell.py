@@ -3,15 +3,22 @@
 import asyncio
 import contextlib
 import os
+import sys
 import tempfile
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import NoReturn
 
+from kclient.blocking.errors import Unreachable
+from kclient.blocking.http import Http
+from kclient.errors import ClientError
+from kclient.kubeconfig import load
 from kcore import goyaml, nsswitch
 from kcore.env import Env
 from kcore.ip import join_address
+from kcore.meta.gvk import SERVICES
+from kcore.meta.objects import name_of, namespace_of
 from knode.network.netns.networks import PodNetworks
 from knode.node.errors import NetworkError
 from knode.node.linux import host, kernel, userns
@@ -24,6 +31,8 @@ from kubeling.cluster.settings.sandbox import is_traced
 
 RESOLV_CONF = Path('/etc/resolv.conf')
 NSSWITCH_CONF = Path('/etc/nsswitch.conf')
+DIRECT_SERVICES_MAX = 500
+"""The most Services whose short names bypass a proxy. Linux limits a variable to 128 KiB."""
 
 
 def run(layout: Layout, node: str | None, execute: Callable[[Mapping[str, str]], NoReturn], env: Env) -> int:
@@ -121,11 +130,24 @@ def _environment(layout: Layout, outside: Mapping[str, str], env: Env) -> dict[s
             outside.get('no_proxy') or outside.get('NO_PROXY'),
             layout.settings.pod_range,
             layout.settings.service_range,
+            '.svc',
+            f'.{layout.settings.cluster_domain}',
+            *_short_names(layout, env),
         )
-        found['no_proxy'] = found['NO_PROXY'] = ','.join(
-            filter(None, (*direct, '.svc', f'.{layout.settings.cluster_domain}'))
-        )
+        found['no_proxy'] = found['NO_PROXY'] = ','.join(filter(None, direct))
     return found
+
+
+def _short_names(layout: Layout, env: Env) -> list[str]:
+    """The names of the present Services that no suffix in NO_PROXY can match, such as `web` and `web.shop`."""
+    try:
+        with contextlib.closing(Http(load(layout.kubeconfig, env), ())) as http:
+            services = http.get(SERVICES.path(), {'limit': DIRECT_SERVICES_MAX})['items']
+    except (ClientError, Unreachable) as e:
+        print(f'kubeling: the short names of Services will go to your proxy: {e}', file=sys.stderr)
+        return []
+    bare = [name_of(service) for service in services if namespace_of(service) == 'default']
+    return [*bare, *(f'{name_of(service)}.{namespace_of(service)}' for service in services)]
 
 
 def _search(layout: Layout) -> str:

@@ -1,9 +1,12 @@
 """Where `kctl shell` runs its command, and how that resolves names. No namespace is entered."""
 
+import json
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from unittest.mock import AsyncMock
 
 import pytest
 
+from kclient.kubeconfig import ClientConfig
 from kcore.env import Env
 from knode.node.errors import NetworkError
 from kubeling.cluster.access import shell, traced_shell
@@ -11,6 +14,7 @@ from kubeling.cluster.directory import supervisors
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.settings.layout import Layout
 from kubeling.cluster.settings.model import ClusterSettings
+from tests.support.servers import serving
 
 ENV = Env.real()
 RESOLVER = b'nameserver 10.2.0.10\nsearch default.svc.cluster.local svc.cluster.local cluster.local\noptions ndots:5\n'
@@ -54,3 +58,24 @@ def test_no_command_runs_outside_the_network_that_it_cannot_enter(layout, monkey
 def test_a_cluster_that_the_machine_reaches_directly_has_no_shell(tmp_path):
     with pytest.raises(ClusterError, match='`kctl shell` is for a cluster with private addresses'):
         shell.run(Layout(tmp_path), None, pytest.fail, ENV)
+
+
+@pytest.mark.parametrize('is_up', [True, False])
+def test_the_short_names_of_services_bypass_a_proxy(layout, monkeypatch, capsys, *, is_up):
+    class Api(BaseHTTPRequestHandler):
+        def do_GET(self):
+            services = [{'metadata': {'namespace': space, 'name': 'web'}} for space in ('default', 'shop')]
+            self.send_response(200 if is_up else 403)
+            self.end_headers()
+            self.wfile.write(json.dumps({'items': services}).encode())
+
+    monkeypatch.setattr(shell, 'is_traced', lambda _: True)
+    monkeypatch.setattr(traced_shell, 'run', lambda _, number, files, begin, env: begin())
+    monkeypatch.setenv('http_proxy', 'http://127.0.0.1:1')
+    monkeypatch.setenv('no_proxy', 'mine')
+    with serving(HTTPServer(('127.0.0.1', 0), Api)) as api:
+        monkeypatch.setattr(shell, 'load', lambda *_: ClientConfig((f'http://127.0.0.1:{api.server_port}',)))
+        direct = shell.run(layout, None, lambda variables: variables['no_proxy'], ENV)
+    names = ',web,web.default,web.shop' if is_up else ''
+    assert direct == f'mine,10.1.0.0/16,10.2.0.0/16,.svc,.cluster.local{names}'
+    assert ('will go to your proxy' in capsys.readouterr().err) == (not is_up)
