@@ -58,8 +58,7 @@ def _fill(folder: Path, layout: Layout, env: Env) -> str:
     if presence.is_file(kubeconfig):
         set_namespaces(document, namespaces_in(kubeconfig, env))
     env.disk.mkdir(folder, 0o755)  # other users must see that it is no data directory
-    if not os.path.lexists(folder / gitignore.FILE):
-        gitignore.write(env.disk, folder)
+    gitignore.write(env.disk, folder)
     env.disk.replace(folder / projects.POINTER_FILE, os.fsencode(layout.data) + b'\n', 0o644, sync=False)
     env.disk.replace(kubeconfig, goyaml.dump(document, sort_keys=False).encode(), sync=False)
     others = [name for name in env.disk.listdir(folder) if name not in projects.SIGNPOST_FILES and name[0] != '.']

@@ -38,6 +38,7 @@ def of_project(env: Env) -> Path | None:
         if not started.is_foreign(folder, env):
             return checked(file, env)
         if folder == near:
+            projects.refuse_moved(folder, env)
             raise ClusterError(
                 f'you have not started the cluster of {file} in this place, and that file could run programs as you. '
                 'Name the file to use with --kubeconfig or KUBECONFIG, or run `kctl cluster up`'

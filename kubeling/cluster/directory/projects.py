@@ -101,15 +101,20 @@ def unnamed_data_of(folder: Path, env: Env) -> Path:
     """Like `data_of`, for a folder that the user has not named. Raises ClusterError if that would take trust."""
     if own := own_data(folder, env):
         return own
-    pointed = _pointed_at(folder, env)
-    if pointed and pointed[1] != absolute(folder):
-        raise ClusterError(
-            f'{folder} is of the cluster of {pointed[1].parent}, which is gone. If the project has moved here, add '
-            f'--data-dir {folder}; after one start, that is no longer needed. For a new cluster, remove {folder}.'
-        )
+    refuse_moved(folder, env)
     if not is_signpost(folder, env):
         started.require(folder, env)
     return folder
+
+
+def refuse_moved(folder: Path, env: Env) -> None:
+    """Raise ClusterError for the signpost of a project that is gone from its place. A checkout may have forged it."""
+    pointed = _pointed_at(folder, env)
+    if pointed and pointed[1] != absolute(folder):
+        raise ClusterError(
+            f'{folder} is of the cluster of {pointed[1].parent}, which is gone. If the project has moved here, run '
+            f'`kctl cluster up --data-dir {folder}` once. For a new cluster, remove {folder}.'
+        )
 
 
 def data_to_start(folder: Path, env: Env, *, is_named: bool) -> Path:

@@ -91,7 +91,7 @@ def _edited(layout: Layout, env: Env) -> Iterator[list[ServiceUrl]]:
         except FileNotFoundError:
             before = []
         except Damaged as e:
-            raise ClusterError(f'{e}; remove {layout.url_file}, and ask for the URLs again.') from None
+            raise ClusterError(f'{e}; remove {layout.url_file}, and ask for new URLs.') from None
         urls = [*before]
         yield urls
         if urls != before:

@@ -156,6 +156,13 @@ def test_git_clean_costs_nothing_and_a_start_writes_the_folder_again(up, shop, m
     assert files() == [shop / KUBECONFIG]
 
 
+def test_a_start_makes_git_ignore_the_folder_again(up, shop):
+    up()
+    (shop / '.kubeling/.gitignore').write_text('!kubeconfig')
+    up()
+    assert (shop / '.kubeling/.gitignore').read_text().splitlines()[1:] == ['*']
+
+
 def test_a_checkout_does_not_replace_the_cluster(kctl, up):
     data = up()
     plant(user={'exec': {'command': 'false'}})
@@ -259,6 +266,8 @@ def test_a_moved_project_gets_its_cluster_by_one_start_that_names_it(kctl, up, s
     assert load(KUBECONFIG, ENV).cluster == 'kubeling-my-shop'
     for line in ('cluster up', 'cluster delete -y'):
         assert f'is of the cluster of {shop}, which is gone' in kctl(line).err
+    with pytest.raises(CommandError, match=r'run `kctl cluster up --data-dir \.kubeling` once'):
+        files()
     assert (up(NAMED), up()) == (data, data)
     assert rows(kctl)[0].endswith(str(moved))
     shop.mkdir()
