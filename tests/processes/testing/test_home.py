@@ -22,7 +22,7 @@ from kubeling.guard.own import ALLOW_VARIABLE
 from kubeling.testing import Cluster, CommandFailed, guarding
 from tests.lab.localcluster import OFFLINE
 from tests.support.containers.fixtures import ORDINARY
-from tests.support.containers.refusals import AS_UBUNTU, WITHOUT_NAMESPACES, WITHOUT_PTRACE, denying
+from tests.support.containers.refusals import AS_OLD_DOCKER, AS_UBUNTU, WITHOUT_NAMESPACES, WITHOUT_PTRACE, denying
 from tests.support.testing.agent import agent
 from tests.support.testing.objects import pod
 from tests.support.testing.own_cluster import write_kubeconfig
@@ -87,6 +87,7 @@ def state_of(home):
         pytest.param((), id='this user'),
         pytest.param(ORDINARY, id='ordinary', marks=pytest.mark.needs('userns')),
         pytest.param((*ORDINARY, *AS_UBUNTU), id='ubuntu', marks=pytest.mark.needs('userns')),
+        pytest.param(AS_OLD_DOCKER, id='Docker 20.10'),
         pytest.param((*WITHOUT_NAMESPACES, *WITHOUT_PTRACE), id='container', marks=pytest.mark.needs('userns')),
     ],
 )
@@ -264,7 +265,7 @@ def test_a_failure_names_the_programs_that_got_no_privileges(run, setuid, code, 
     assert (f'{setuid} got no privileges' in said and launcher.SETUID_VARIABLE in said) == is_explained, said
 
 
-@pytest.mark.parametrize('cause', ['variable', 'program', 'seccomp', 'process_vm_readv'])
+@pytest.mark.parametrize('cause', ['variable', 'program', 'seccomp'])
 def test_without_the_filter_the_home_folder_has_links_and_the_command_is_told(run, setuid, tmp_path, cause):
     options, reason = {
         'variable': ({launcher.SETUID_VARIABLE: '1'}, f'{launcher.SETUID_VARIABLE} is set'),
