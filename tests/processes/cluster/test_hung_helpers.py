@@ -1,13 +1,11 @@
 """A real cluster whose helper processes are stopped: `status` names them, it recovers, and its stop ends them."""
 
 import json
-import os
 
 import pytest
 
 from tests.lab.waiting import until_sync
 from tests.support.clusters import LocalCluster
-from tests.support.containers.fixtures import ORDINARY
 from tests.support.hangs import has_ended
 
 pytestmark = pytest.mark.needs('userns')
@@ -40,7 +38,6 @@ def helpers(cluster: LocalCluster) -> list[dict]:
 @pytest.fixture
 def cluster(new_cluster) -> LocalCluster:
     made: LocalCluster = new_cluster()
-    made.prefix = ORDINARY if os.geteuid() == 0 else ()
     made.up('--nodes', '1', '--stores', '1')
     made.kctl('apply', '-f', '-', stdin=SITE)
     made.kctl('wait', '--for=condition=Ready', 'pod/site', '--timeout=60s')

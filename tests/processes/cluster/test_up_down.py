@@ -37,7 +37,8 @@ def test_up_runs_the_example_once_down_leaves_nothing_and_the_next_up_has_its_ob
     deployment = cluster.get('deployment', 'hello')
     assert deployment['status']['availableReplicas'] == deployment['spec']['replicas']
     layout = Layout.load(cluster.data, Env.real())
-    assert [where for where in cluster.listening() if not layout.owner(*where)] == []
+    others = {f'http://{ip}:{port}\n' for ip, port in cluster.listening() if not layout.owner(ip, port)}
+    assert others == {cluster.kctl('url', 'hello').stdout}
 
     again = cluster.up('--example', 'hello')
     assert 'already runs' in again.stderr
