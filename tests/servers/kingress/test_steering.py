@@ -124,7 +124,9 @@ def test_redirects_and_cookies_of_the_backend_are_rewritten_as_by_nginx(lab: Lab
     unchanged = 'path=/a/; Domain=sub.inner.test; Path=/x/a/'
     with connect() as client:
         client.sendall(GET)
-        raw().sendall(
+        backend = raw()
+        receive(backend, b'\r\n\r\n')
+        backend.sendall(
             b'HTTP/1.1 204 No Content\r\nLocation: http://inner/x\r\nRefresh: 3; url=http://inner/y\r\n'
             b'Set-Cookie: a=1; domain=.inner.TEST; path=/a/c; HttpOnly\r\nSet-Cookie: %b\r\n\r\n' % unchanged.encode()
         )

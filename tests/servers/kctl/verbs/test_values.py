@@ -49,6 +49,7 @@ def test_events_are_shown_with_their_reason_object_and_message(space):
     }
     assert space('create', '-f', '-', stdin=json.dumps(event)).code == 0
     assert space('events', '--no-headers').out.split()[-4:] == ['Normal', 'Made', 'ConfigMap/a', 'done']
+    assert space('events', '--watch', '-o', 'name', '--request-timeout=2s').out == 'event/a.1\n'
 
 
 def test_a_warning_of_the_server_fails_the_command_only_on_request(space):
