@@ -64,7 +64,8 @@ def site(request, tmp_path_factory):
         try:
             printed = kctl('cluster', 'up', f'--port-base={base}', f'--sandbox={sandbox}', *flags)
             assert ('65536 user ids in each container' in printed) == (request.param == 'range'), printed
-            yield SimpleNamespace(kctl=kctl, path=machine.path)
+            [data] = folder.glob('home/.local/share/kubeling/projects/*/*/')
+            yield SimpleNamespace(kctl=kctl, path=machine.path, data=data)
         finally:
             kctl('cluster', 'down')
 
