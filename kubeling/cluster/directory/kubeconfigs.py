@@ -16,6 +16,7 @@ from kubeling.cluster.directory import projects, started
 from kubeling.cluster.errors import ClusterError
 
 FILE = projects.FOLDER / 'kubeconfig'
+CA_FILE = Path('pki/ca.crt')
 
 
 def of_project(env: Env) -> Path | None:
@@ -72,11 +73,20 @@ def _servers(files: KubeFiles) -> set[str]:
     return {server for cluster in files.all('clusters') for server in servers_of(files, cluster)}
 
 
+def _servers_with_certificate(files: KubeFiles, own: Path) -> set[str]:
+    """The servers that must show a certificate of this cluster. As machines come and go, the two files may differ."""
+    found: dict[bool, set[str]] = {True: set(), False: set()}
+    for cluster in files.all('clusters'):
+        trust = {key: value for key, value in cluster.body.items() if key not in {'server', 'extensions'}}
+        found[trust == {'certificate-authority': str(own / CA_FILE)}].update(servers_of(files, cluster))
+    return {server for server in found[True] - found[False] if server.startswith('https://')}
+
+
 def _leads_elsewhere(files: KubeFiles, own: Path, env: Env) -> bool:
     """Whether a kubeconfig has a proxy or a foreign server. `--merge-kubeconfig` and `kind` add the user's own."""
     if any(cluster.body.get('proxy-url') for cluster in files.all('clusters')):
         return True
-    unknown = _servers(files)
+    unknown = _servers(files) - _servers_with_certificate(files, own)
     for data in (own, *started.directories(env)):
         try:
             unknown -= _servers(KubeFiles([data / FILE.name], env))

@@ -6,6 +6,7 @@ import json
 import os
 import shutil
 import sys
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -190,6 +191,24 @@ def test_the_exported_kubeconfig_is_refused_after_a_checkout(up, monkeypatch, cl
     monkeypatch.setenv('KUBECONFIG', str(KUBECONFIG))
     with pytest.raises(CommandError, match=f'{fault}.*export KUBECONFIG={data}/kubeconfig'):
         files()
+
+
+@pytest.mark.parametrize(
+    ('change', 'is_read'),
+    [
+        ({'server': 'https://127.0.0.1:1'}, True),
+        ({'server': 'http://127.0.0.1:1'}, False),
+        ({'server': 'https://127.0.0.1:1', 'insecure-skip-tls-verify': True}, False),
+        ({'server': 'https://127.0.0.1:1', 'certificate-authority': 'other.crt'}, False),
+    ],
+)
+def test_a_server_that_has_just_left_may_be_named_if_it_needs_the_clusters_certificate(up, change, *, is_read):
+    up()
+    document = goyaml.load(KUBECONFIG.read_bytes())
+    document['clusters'][0]['cluster'] |= change
+    KUBECONFIG.write_text(json.dumps(document))
+    with nullcontext() if is_read else pytest.raises(CommandError, match='a server that you have not started'):
+        assert files(kubeconfig=str(KUBECONFIG)) == [KUBECONFIG]
 
 
 def test_the_kubeconfig_of_a_cluster_in_the_project_runs_no_program_either(up):
