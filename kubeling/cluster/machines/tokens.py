@@ -12,6 +12,7 @@ from kcore.meta.gvk import CONFIGMAPS, SECRETS
 from kcore.meta.objects import name_of, owner_ref
 from kcore.meta.times import parse_time
 from knode.agent.discovery import fingerprints
+from kubeling.cluster.directory import projects
 from kubeling.cluster.errors import ClusterError
 from kubeling.cluster.machines import keys, roster, sealing
 from kubeling.cluster.reports.waiting import START_TIMEOUT_S, seen
@@ -47,12 +48,13 @@ async def create(client: Client, lasts_s: float, description: str, server: Machi
 async def create_as(access: ClientConfig, lasts_s: float, description: str, *, server: bool) -> JoinToken:
     """Create a join token with a user's kubeconfig.
 
-    The keys for a server come from the directory of that kubeconfig.
+    The keys for a server come from the data directory that has that kubeconfig, or for which its folder stands.
     """
     env = Env.real()
     source = None
     if server:
-        layout = Layout.load(access.origin.path.resolve().parent, env) if access.origin else None
+        folder = access.origin.path.resolve().parent if access.origin else None
+        layout = Layout.load(projects.data_of(folder, env), env) if folder else None
         if not isinstance(layout, MachineLayout):
             raise ClusterError("create a server's token on a server, with the kubeconfig in its data directory.")
         source = layout

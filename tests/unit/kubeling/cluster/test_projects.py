@@ -21,7 +21,8 @@ from kstore.errors import Unreachable
 from kubeling.cluster.access.store import connect_to_cluster
 from kubeling.cluster.directory import projects, supervisors
 from kubeling.cluster.lifecycle import launch, preparation
-from kubeling.cluster.settings.layout import CONTAINER_VARIABLE, Layout
+from kubeling.cluster.machines import tokens
+from kubeling.cluster.settings.layout import CONTAINER_VARIABLE, Layout, MachineLayout
 from kubeling.testing.local import LocalCluster
 from tests.support.kubeling.cluster.directories import ENV, NAMED, kctl, machine, touch
 
@@ -209,6 +210,18 @@ def test_a_server_that_has_just_left_may_be_named_if_it_needs_the_clusters_certi
     KUBECONFIG.write_text(json.dumps(document))
     with nullcontext() if is_read else pytest.raises(CommandError, match='a server that you have not started'):
         assert files(kubeconfig=str(KUBECONFIG)) == [KUBECONFIG]
+
+
+async def test_a_servers_token_is_made_from_the_directory_behind_the_projects_kubeconfig(monkeypatch):
+    async def create(client, lasts_s, description, source):
+        return source.data
+
+    data = projects.data_to_start(projects.FOLDER, ENV, is_named=False)
+    data.mkdir()
+    MachineLayout(data, machine='km1', uid='1', ip='127.0.0.1').save(ENV)
+    plant()
+    monkeypatch.setattr(tokens, 'create', create)
+    assert await tokens.create_as(load(KUBECONFIG, ENV), 60, '', server=True) == data
 
 
 def test_the_kubeconfig_of_a_cluster_in_the_project_runs_no_program_either(up):
