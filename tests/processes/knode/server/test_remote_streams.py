@@ -194,7 +194,15 @@ async def test_a_client_that_dies_while_its_input_is_stalled_frees_its_stream(no
     until_lost = stalls.Stalls.until_lost
 
     async def observed(self, ping):
-        await until_lost(self, lambda: is_stalled.set() or ping())
+        deliveries = []
+
+        def noted():
+            deliveries.append(self._delivery)
+            if deliveries.count(self._delivery) > 2:  # a ping also goes out during a delivery that is only slow
+                is_stalled.set()
+            return ping()
+
+        await until_lost(self, noted)
         is_lost.set()
 
     async def flood(client):
