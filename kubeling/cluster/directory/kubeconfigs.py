@@ -75,11 +75,13 @@ def _servers(files: KubeFiles) -> set[str]:
 
 def _servers_with_certificate(files: KubeFiles, own: Path) -> set[str]:
     """The servers that must show a certificate of this cluster. As machines come and go, the two files may differ."""
-    found: dict[bool, set[str]] = {True: set(), False: set()}
+    verified: set[str] = set()
+    others: set[str] = set()
     for cluster in files.all('clusters'):
         trust = {key: value for key, value in cluster.body.items() if key not in {'server', 'extensions'}}
-        found[trust == {'certificate-authority': str(own / CA_FILE)}].update(servers_of(files, cluster))
-    return {server for server in found[True] - found[False] if server.startswith('https://')}
+        group = verified if trust == {'certificate-authority': str(own / CA_FILE)} else others
+        group.update(servers_of(files, cluster))
+    return {server for server in verified - others if server.startswith('https://')}
 
 
 def _leads_elsewhere(files: KubeFiles, own: Path, env: Env) -> bool:
