@@ -101,7 +101,7 @@ def environment_as_text(environment: Mapping[Any, Any]) -> dict[str, str]:
 def wrap(owner: object, name: str, wrapper: Callable[..., Any]) -> None:
     """Let `wrapper` take the calls of a function, unless it does so already. Its first argument is the original."""
     original = getattr(owner, name, None)
-    wrappers = getattr(original, _WRAPPERS, ())
+    wrappers = getattr(original, '__dict__', {}).get(_WRAPPERS, ())  # a Mock would make up the attribute
     if original is None or wrapper in wrappers:
         return
 
