@@ -1,6 +1,6 @@
 """Finds the process of a cluster's holder without asking it, so also one that hangs.
 
-The holder is nobody's child, and serves agents with different data directories, so it has no pid file. It is the
+The holder is a detached process that agents with different data directories share, so it has no pid file. It is the
 process with the holder's program that has the holder's address open, in the caller's network namespace.
 """
 

@@ -1,7 +1,8 @@
 """The processes that a cluster has on this machine besides its components and the programs of its containers.
 
 Invariant: the list is read from the kernel each time, so it has each helper that hangs, and none that has ended.
-Whoever needs a helper watches it (`kcore.hangs`). docs/operate/hangs.md says what becomes of each.
+The agent, manager or supervisor that uses a helper watches it (`kcore.hangs`).
+docs/operate/hangs.md says what becomes of each.
 """
 
 import contextlib
